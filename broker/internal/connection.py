@@ -94,6 +94,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._drained: asyncio.Future[None] | None = None
         self._deadline: asyncio.TimerHandle | None = None
         self._silence = SilenceWatch(self._ping, self._give_up)
+        self._on_pong: Callable[[], None] | None = None
         self._buffer = bytearray(_BUFFER_BYTES)
         self._view = memoryview(self._buffer)
         self._filled = 0
@@ -144,6 +145,11 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._flush()
         if end:
             self._end(stream, "the response was sent")
+
+    def ping(self, on_pong: Callable[[], None]) -> None:
+        """Send a ping, and call `on_pong` when the next response to a ping arrives."""
+        self._on_pong = on_pong
+        self._ping()
 
     def close(self) -> None:
         """Close the connection. Running calls end, and no new ones are accepted."""
@@ -385,6 +391,9 @@ class Http2Connection(asyncio.BufferedProtocol):
                     self._fail(f"the peer closed the connection ({_name_of(code)})", level)
                 case h2.events.RemoteSettingsChanged():
                     self._settings_changed()
+                case h2.events.PingAckReceived() if self._on_pong is not None:
+                    on_pong, self._on_pong = self._on_pong, None
+                    on_pong()
         self._flush()
 
     def _answered(self, event: h2.events.ResponseReceived | h2.events.TrailersReceived) -> None:

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NoReturn, TypeAlias, cast
 
 import grpc
@@ -175,6 +175,10 @@ class CallContext:
     def peer(self) -> str:
         """The caller's address."""
         return self._connection.peer
+
+    def ping(self, on_pong: Callable[[], None]) -> None:
+        """Ping the caller's connection. gRPC's threads respond, even if its event loop is busy."""
+        self._connection.ping(on_pong)
 
     def fault_as(self, node_id: int) -> str | None:
         """Return why the caller may not act as this node; None if it may."""
