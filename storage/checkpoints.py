@@ -152,7 +152,10 @@ class Checkpoints:
         """Called in any thread when the environment fails. It makes the marks stop naming it."""
         self._noted: dict[bytes, bytes | None] = {}
         self._committing: dict[bytes, bytes | None] = {}
-        self._lock = threading.Lock()  # guards the two dictionaries
+        self._snapshot_keys: dict[bytes, set[bytes]] = {}
+        """The keys of the snapshots in these two, by their prefix "p" log. Without it, each log
+        would search the changes of all logs."""
+        self._lock = threading.Lock()  # guards the three dictionaries
         self._commit_lock = threading.Lock()  # one commit at a time
 
     # The environment
@@ -210,7 +213,7 @@ class Checkpoints:
     def forget(self, key: LogKey) -> None:
         """Drop all checkpoints of a deleted log."""
         log = key.encode()
-        for name in (b"l" + log, b"h" + log, b"c" + log, *self._read_prefix(b"p" + log)):
+        for name in (b"l" + log, b"h" + log, b"c" + log, *self._read_snapshots(key)):
             self._note(name, None)
 
     # Producer snapshots
@@ -218,8 +221,7 @@ class Checkpoints:
     def snapshot_offsets(self, key: LogKey) -> list[int]:
         """Return the snapshots' offsets, ascending. A snapshot covers all records below its own."""
         return sorted(
-            _OFFSET.unpack(name[-_OFFSET.size :])[0]
-            for name in self._read_prefix(b"p" + key.encode())
+            _OFFSET.unpack(name[-_OFFSET.size :])[0] for name in self._read_snapshots(key)
         )
 
     def snapshot(self, key: LogKey, offset: int) -> bytes | None:
@@ -247,6 +249,7 @@ class Checkpoints:
             if self._disowned:
                 with self._lock:
                     self._noted = {k: v for k, v in self._noted.items() if v is not None}
+                    self._index_again()
                 return
             with self._lock:
                 changes = self._committing = self._noted
@@ -267,6 +270,7 @@ class Checkpoints:
             finally:
                 with self._lock:
                     self._committing = {}
+                    self._index_again()
 
     def close(self) -> None:
         """Close the store. Changes that were not committed are lost."""
@@ -281,6 +285,16 @@ class Checkpoints:
     def _note(self, key: bytes, value: bytes | None) -> None:
         with self._lock:
             self._noted[key] = value
+            self._index(key)
+
+    def _index(self, key: bytes) -> None:
+        if key.startswith(b"p"):
+            self._snapshot_keys.setdefault(key[: -_OFFSET.size], set()).add(key)
+
+    def _index_again(self) -> None:
+        self._snapshot_keys = {}
+        for key in self._noted:
+            self._index(key)
 
     def _read_int64(self, key: bytes) -> int | None:
         data = self._read(key)
@@ -298,6 +312,21 @@ class Checkpoints:
     def _read_prefix(self, prefix: bytes) -> dict[bytes, bytes]:
         with self._lock:
             noted = {**self._committing, **self._noted}
+        return self._stored_with(prefix, noted)
+
+    def _read_snapshots(self, key: LogKey) -> dict[bytes, bytes]:
+        prefix = b"p" + key.encode()
+        with self._lock:
+            noted = {
+                name: self._noted[name] if name in self._noted else self._committing[name]
+                for name in self._snapshot_keys.get(prefix, ())
+            }
+        return self._stored_with(prefix, noted)
+
+    def _stored_with(
+        self, prefix: bytes, noted: Mapping[bytes, bytes | None]
+    ) -> dict[bytes, bytes]:
+        """Return the stored values under `prefix`, with the changes in `noted` applied."""
         found = {} if self._disowned else self._store.read_prefix(prefix)
         for key, value in noted.items():
             if not key.startswith(prefix):

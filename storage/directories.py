@@ -159,17 +159,16 @@ class Directories:
 
     # Choosing
 
-    def for_new(self, used: Iterable[LogDirectory]) -> LogDirectory:
+    def for_new(self, counts: Counter[LogDirectory]) -> LogDirectory:
         """Choose the directory for a new log: the one with the fewest logs.
 
-        A full directory is chosen only if all are full. `used` holds the directory of each existing
-        log. Raises KAFKA_STORAGE_ERROR if all directories are offline.
+        A full directory is chosen only if all are full. `counts` holds the number of logs in each
+        directory. Raises KAFKA_STORAGE_ERROR if all directories are offline.
         """
         online = [directory for directory in self.all if not directory.offline]
         if not online:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "all log directories are offline")
-        counts = Counter(directory.path for directory in used)
-        return min(online, key=lambda directory: (directory.room.full, counts[directory.path]))
+        return min(online, key=lambda directory: (directory.room.full, counts[directory]))
 
     def check_all_online(self, name: str) -> None:
         """Raise KAFKA_STORAGE_ERROR if a directory is offline, since it may hold the log `name`.

@@ -7,8 +7,11 @@
 5. Mark directories that failed, and remove files and folders that are out of use.
 6. Write the checkpoints.
 
+Syncs, removals and checkpoints concern only the *watched* logs: those that changed since the last
+checkpoint, or that wait for a sync or a removal. An idle log costs nothing in these steps.
+
 Everything that blocks runs in two executors of one thread each: one for syncs and files, and one
-for the checkpoints. The rest runs in the event loop's thread.
+for the checkpoints. The rest runs in the event loop's thread, in slices.
 """
 
 from __future__ import annotations
@@ -21,6 +24,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
+from ottla.core.slicing import for_each
+from storage.config import NEVER
 from storage.directories import Directories
 from storage.log import Log
 from storage.open_logs import OpenLogs, RetiredFolders
@@ -64,6 +69,7 @@ class Housekeeping:
         self._checkpoint_due_ms = clock.now_ms() + CHECKPOINT_INTERVAL_MS
         self._retention_due_ms = clock.now_ms() + retention_interval_ms
         self._cold_due_ms = clock.now_ms() + COLD_INTERVAL_MS
+        self._watched: dict[Log, None] = {}
         self._complained = ""  # the error of the last failed commit, to log it once
 
     async def run(self) -> None:
@@ -79,25 +85,34 @@ class Housekeeping:
         measured = await loop.run_in_executor(self._flusher, self._directories.measure_room)
         if self._directories.note_room(measured):
             self._retention_due_ms = now_ms  # apply retention at once, to free space
-        for log in self._logs.all():
+        await self._flush_all(now_ms)
+        if now_ms >= self._retention_due_ms:
+            self._retention_due_ms = now_ms + self._retention_interval_ms
+            await for_each(self._logs.all(), self._apply_retention)
+        if now_ms >= self._cold_due_ms:
+            self._cold_due_ms = now_ms + COLD_INTERVAL_MS
+            await for_each(self._logs.all(), self._release_cold)
+        await loop.run_in_executor(self._flusher, self._directories.mark_failed)
+        await loop.run_in_executor(self._flusher, self._unlink, self._watched_logs(), now_ms)
+        if now_ms >= self._checkpoint_due_ms:
+            self._checkpoint_due_ms = now_ms + CHECKPOINT_INTERVAL_MS
+            await for_each(self._watched_logs(), self._note_checkpoint)
+            self._logs.checkpoint_high_watermarks()
+            await loop.run_in_executor(self._writer, self.commit)
+
+    def _watched_logs(self) -> list[Log]:
+        logs = (*self._watched, *self._logs.take_changed())
+        self._watched = dict.fromkeys(filter(self._logs.holds, logs))
+        return [*self._watched]
+
+    async def _flush_all(self, now_ms: int) -> None:
+        loop = asyncio.get_running_loop()
+        for log in self._watched_logs():
             work = _flush_due(log, now_ms)
             if work is not None:
                 began_ns = time.monotonic_ns()
                 await loop.run_in_executor(self._flusher, _flush, log, work)
                 self.counts.note_flush(time.monotonic_ns() - began_ns)
-        if now_ms >= self._retention_due_ms:
-            self._retention_due_ms = now_ms + self._retention_interval_ms
-            self._apply_retention()
-        if now_ms >= self._cold_due_ms:
-            self._cold_due_ms = now_ms + COLD_INTERVAL_MS
-            for log in self._logs.all():
-                log.release_cold()
-        await loop.run_in_executor(self._flusher, self._directories.mark_failed)
-        await loop.run_in_executor(self._flusher, self._unlink, now_ms)
-        if now_ms >= self._checkpoint_due_ms:
-            self._checkpoint_due_ms = now_ms + CHECKPOINT_INTERVAL_MS
-            self.note_checkpoints()
-            await loop.run_in_executor(self._writer, self.commit)
 
     def stop(self) -> None:
         """Wait for the work that is under way. Blocks."""
@@ -106,12 +121,11 @@ class Housekeeping:
 
     # Retention
 
-    def _apply_retention(self) -> None:
-        timestamp_ms = self._clock.timestamp_ms()
-        for log in self._logs.all():
-            if log.usable:
-                self._delete_old(log, timestamp_ms)
-                log.expire_producers(timestamp_ms, self.producer_expiration_ms)
+    def _apply_retention(self, log: Log) -> None:
+        if log.usable:
+            timestamp_ms = self._clock.timestamp_ms()
+            self._delete_old(log, timestamp_ms)
+            log.expire_producers(timestamp_ms, self.producer_expiration_ms)
 
     def _delete_old(self, log: Log, timestamp_ms: int) -> None:
         before = log.size_bytes
@@ -140,8 +154,13 @@ class Housekeeping:
 
     # Files
 
-    def _unlink(self, now_ms: int) -> None:
-        for log in self._logs.all():
+    def _release_cold(self, log: Log) -> None:
+        log.release_cold()
+        if _has_work(log):  # a reader rebuilt a damaged index, which a sync has to save
+            self._watched[log] = None
+
+    def _unlink(self, logs: Sequence[Log], now_ms: int) -> None:
+        for log in logs:
             try:
                 log.unlink_removed(now_ms)
             except OSError as error:
@@ -153,6 +172,12 @@ class Housekeeping:
                 _log.error("%s could not be removed: %s", folder, error)
 
     # Checkpoints
+
+    def _note_checkpoint(self, log: Log) -> None:
+        if self._logs.holds(log):  # the checkpoint of a deleted log must not come back
+            log.note_checkpoint()
+        if not _has_work(log):
+            self._watched.pop(log, None)
 
     def note_checkpoints(self) -> None:
         """Note the checkpoints of all logs. `commit` writes them."""
@@ -173,6 +198,23 @@ class Housekeeping:
         return True
 
 
+def _has_work(log: Log) -> bool:
+    """Whether a later round has to sync or remove something, even if the log does not change."""
+    config = log.config
+    must_sync = config.flush_ms < NEVER or config.flush_messages < NEVER
+    return (
+        log.has_removed_files
+        or (must_sync and log.log_end_offset > log.recovery_point)
+        or _has_sealed_dirt(log)
+    )
+
+
+def _has_sealed_dirt(log: Log) -> bool:
+    # The folder of a new log is synced after its first record. Before that a power cut can take
+    # nothing from it, and the three syncs cost more than all the rest of opening the log.
+    return log.log_end_offset > 0 and log.has_sealed_dirt
+
+
 def _flush_due(log: Log, now_ms: int) -> Callable[[], None] | None:
     """Return the function that syncs what is due in a log, or None if nothing is."""
     if not log.usable:
@@ -181,7 +223,7 @@ def _flush_due(log: Log, now_ms: int) -> Callable[[], None] | None:
     late = now_ms - log.flushed_ms >= log.config.flush_ms
     if unflushed and (late or unflushed >= log.config.flush_messages):
         return log.flush
-    return log.flush_sealed if log.has_sealed_dirt else None
+    return log.flush_sealed if _has_sealed_dirt(log) else None
 
 
 def _flush(log: Log, work: Callable[[], None]) -> None:

@@ -37,7 +37,7 @@ the directory or this log is offline.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import NoReturn
 
@@ -107,7 +107,8 @@ class Log:
         self.directory_id = directory.directory_id
         self.folder = folder
         self.config = config
-        """Whoever knows the topic's settings may replace it at any time."""
+        self.on_change: Callable[[Log], object] = lambda _: None
+        """Called in any thread after a change that may need a sync, a checkpoint or an unlink."""
         self.key = LogKey(directory.directory_id, topic_id, partition)
         self._name = f"{topic}-{partition}"
         self._clock = clock
@@ -166,6 +167,11 @@ class Log:
     @property
     def size_bytes(self) -> int:
         return self._segments.size_bytes
+
+    def configure(self, config: LogConfig) -> None:
+        """Obey other settings from now on."""
+        self.config = config
+        self.on_change(self)
 
     # Leader epochs
 
@@ -323,11 +329,16 @@ class Log:
             sealed = self._segments.roll(timestamp_ms)
         except OSError as error:
             self._health.disk_failed(error)
-        self._durability.names_dirty = True
+        self._names_changed()
         if sealed:
             self._snapshots.take(self.producers, self.log_end_offset)
 
+    def _names_changed(self) -> None:
+        self._durability.names_dirty = True
+        self.on_change(self)
+
     def _write(self, data: Buffer) -> None:
+        self.on_change(self)
         segment = self._segments.active
         try:
             segment.append(data)
@@ -497,7 +508,7 @@ class Log:
 
     def _truncated(self, log_end_offset: int) -> None:
         """The files end at `log_end_offset`: the rest follows."""
-        self._durability.names_dirty = True
+        self._names_changed()
         self.log_end_offset = log_end_offset  # before the points: a flush reads it first
         self._durability.lower(log_end_offset)
         self.log_start_offset = min(self.log_start_offset, log_end_offset)
@@ -534,6 +545,7 @@ class Log:
         if offset > self.log_start_offset:
             self.log_start_offset = offset
             self.epochs.forget_below(offset)
+            self.on_change(self)
 
     def delete_old_segments(self, timestamp_ms: int, high_watermark: int) -> int:
         """Delete the segments that retention does not keep; returns how many.
@@ -556,7 +568,7 @@ class Log:
             self._segments.remove_oldest(count, self._unlink_ms)
         except OSError as error:
             self._health.disk_failed(error)
-        self._durability.names_dirty = True
+        self._names_changed()
         self.advance_log_start(max(self.log_start_offset, self._segments.base_offsets[0]))
         return count
 
@@ -568,6 +580,11 @@ class Log:
     def _unlink_ms(self) -> int:
         """From when on files that leave the log may be unlinked (`file.delete.delay.ms`)."""
         return self._clock.now_ms() + self.config.file_delete_delay_ms
+
+    @property
+    def has_removed_files(self) -> bool:
+        """Whether files wait for `unlink_removed`."""
+        return self._segments.has_removed_files
 
     def unlink_removed(self, now_ms: int) -> None:
         """Unlink removed files whose time has come. Blocks. OSError: the disk."""
@@ -591,7 +608,7 @@ class Log:
             cleaned = self._segments.replace(sources, size, self._unlink_ms)
             if cleaned is None:
                 return False
-            self._durability.names_dirty = True
+            self._names_changed()
             cleaned.adopt_or_rebuild_indexes(self.config.index_interval_bytes)
         except OSError as error:
             self._health.stop(f"a compaction was cut off: {error}")
@@ -631,6 +648,7 @@ class Log:
             self._health.disk_failed(error)
         if everything:
             self.flushed_ms = self._clock.now_ms()
+        self.on_change(self)
 
     def note_checkpoint(self) -> None:
         """Hand the recovery point, the log's start and the epochs over to the checkpoints."""

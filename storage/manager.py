@@ -213,7 +213,7 @@ class LogManager:
         preferred = self._preferred.pop((topic, partition), None)
         if preferred is not None and not preferred.offline:
             return preferred
-        return self._directories.for_new([log.directory for log in self.logs()])
+        return self._directories.for_new(self._logs.counts())
 
     def prefer(self, topic: str, partition: int, directory: LogDirectory) -> None:
         """Make the partition's log there, should it be made; kept until this process ends."""
@@ -311,7 +311,7 @@ class LogManager:
     def _stray_in(
         self, directory: LogDirectory, known: Callable[[Uuid, int], bool]
     ) -> Iterator[str]:
-        for topic, partition in self._folders.all_in(directory):
+        for topic, partition in self._unopened(directory):
             folder = self._folders.path(directory, topic, partition)
             topic_id = self._folders.topic_id(directory, topic, partition)
             if topic_id is not None and (
@@ -360,10 +360,14 @@ class LogManager:
         self.checkpoints.close()
         self._directories.release()
 
-    def _has_unopened(self, directory: LogDirectory) -> bool:
+    def _unopened(self, directory: LogDirectory) -> list[tuple[str, int]]:
+        """Return (topic, partition) of the folders whose log is not open."""
         opened = {(log.topic, log.partition) for log in self.logs() if log.directory is directory}
+        return [found for found in self._folders.all_in(directory) if found not in opened]
+
+    def _has_unopened(self, directory: LogDirectory) -> bool:
         try:
-            return any(found not in opened for found in self._folders.all_in(directory))
+            return bool(self._unopened(directory))
         except OSError as error:
             directory.fail(error)
             return True

@@ -10,6 +10,7 @@ then finds it open.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Condition, Lock
@@ -17,6 +18,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from ottla.core.identifiers import Uuid
 from storage.checkpoints import Checkpoints
+from storage.directory import LogDirectory
 
 if TYPE_CHECKING:
     from storage.log import Log
@@ -25,7 +27,7 @@ PartitionKey: TypeAlias = tuple[Uuid, int]
 
 
 class OpenLogs:
-    """The open logs. This also holds the high watermarks that moved since the last checkpoint."""
+    """The open logs. This also holds which logs changed, and which high watermarks moved."""
 
     def __init__(self, checkpoints: Checkpoints) -> None:
         self._checkpoints = checkpoints
@@ -34,6 +36,10 @@ class OpenLogs:
         self._logs: dict[PartitionKey, Log] = {}
         self._opening: set[PartitionKey] = set()
         self._high_watermarks: dict[PartitionKey, int] = {}
+        self._counts: Counter[LogDirectory] = Counter()
+        self._changed: dict[Log, None] = {}
+        # Every append calls this. It is one dictionary operation, so it needs no lock.
+        self._note_change = self._changed.setdefault
 
     def __len__(self) -> int:
         return len(self._logs)
@@ -44,6 +50,19 @@ class OpenLogs:
 
     def get(self, key: PartitionKey) -> Log | None:
         return self._logs.get(key)
+
+    def holds(self, log: Log) -> bool:
+        """Whether the log is still open: neither deleted, nor replaced by a copy."""
+        return self._logs.get((log.topic_id, log.partition)) is log
+
+    def counts(self) -> Counter[LogDirectory]:
+        """Return the number of logs in each directory."""
+        with self._lock:
+            return self._counts.copy()
+
+    def take_changed(self) -> list[Log]:
+        """Return the logs that were opened or changed since the last call."""
+        return [self._changed.popitem()[0] for _ in range(len(self._changed))][::-1]
 
     @contextmanager
     def opening(self, key: PartitionKey) -> Iterator[None]:
@@ -62,13 +81,22 @@ class OpenLogs:
     def put(self, key: PartitionKey, log: Log) -> None:
         """Add a log, or replace the log with this key."""
         with self._lock:
+            self._uncount(key)
             self._logs[key] = log
+            self._counts[log.directory] += 1
+        log.on_change = self._note_change
+        self._note_change(log)
 
     def remove(self, key: PartitionKey) -> Log | None:
         """Remove a log and its high watermark. Returns the log."""
         with self._lock:
             self._high_watermarks.pop(key, None)
+            self._uncount(key)
             return self._logs.pop(key, None)
+
+    def _uncount(self, key: PartitionKey) -> None:
+        if (log := self._logs.get(key)) is not None:
+            self._counts[log.directory] -= 1
 
     def note_high_watermark(self, key: PartitionKey, value: int) -> None:
         with self._lock:

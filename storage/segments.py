@@ -211,6 +211,10 @@ class Segments:
             self._vfs.rename(path, path + names.DELETED_SUFFIX)
             self._unlinked_later.append((unlink_ms, path + names.DELETED_SUFFIX))
 
+    @property
+    def has_removed_files(self) -> bool:
+        return bool(self._unlinked_later)
+
     def unlink_due(self, now_ms: int) -> None:
         """Unlink the removed files that are due."""
         while self._unlinked_later and self._unlinked_later[0][0] <= now_ms:

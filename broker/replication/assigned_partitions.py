@@ -160,7 +160,7 @@ class AssignedPartitions:
                 continue
             partition.throttled = throttled_replicas(own, info.index)
             if partition.log is not None and partition.log.config != log_config:
-                partition.log.config = log_config
+                partition.log.configure(log_config)
                 if partition.flush_due:
                     partition.request_flush()
             if partition.machine.min_insync_replicas != min_insync:

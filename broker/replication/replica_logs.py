@@ -181,7 +181,7 @@ class ReplicaLogs:
             return
         self._host.let_go(key)
         if log is not None:  # what was set while it was opened
-            log.config = self._host.log_config(topic)
+            log.configure(self._host.log_config(topic))
         self._host.take_up(topic, key[1], log)
 
     async def _put_aside(self, topic: TopicMetadata, key: PartitionKey) -> bool:

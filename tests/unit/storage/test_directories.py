@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import logging
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -192,9 +193,9 @@ def test_a_full_disk_keeps_the_environment(paths: list[Path]) -> None:
 def test_new_logs_go_where_there_is_room(paths: list[Path]) -> None:
     directories = take(paths)
     first, second = directories.all
-    assert directories.for_new([first]) is second
+    assert directories.for_new(Counter([first])) is second
     second.room.refused()
-    assert directories.for_new([first]) is first
+    assert directories.for_new(Counter([first])) is first
     first.room.refused()
-    assert directories.for_new([first]) is second
+    assert directories.for_new(Counter([first])) is second
     close(directories)

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+from unittest import mock
 
 import pytest
 
@@ -13,6 +14,7 @@ from storage.housekeeping import (
     PRODUCER_EXPIRATION_MS,
     RETENTION_INTERVAL_MS,
 )
+from storage.log import Log
 from tests.support.disk import TOPIC_ID, Disk, append, batch, fill
 
 
@@ -114,3 +116,67 @@ def test_files_that_cannot_be_unlinked() -> None:
     disk.manager.delete_log(TOPIC_ID, 0)
     disk.vfs.fail("rmtree", errno.EIO)
     disk.keep_house(1)
+
+
+def idle_log(disk: Disk, batches: int) -> Log:
+    """A log that housekeeping has finished with."""
+    log = disk.open()
+    fill(log, batches)
+    disk.keep_house(CHECKPOINT_INTERVAL_MS)
+    return log
+
+
+def test_an_idle_log_is_not_visited() -> None:
+    disk = Disk()
+    log = idle_log(disk, 7)
+    with mock.patch.object(log, "note_checkpoint") as noted:
+        disk.keep_house(CHECKPOINT_INTERVAL_MS)
+    noted.assert_not_called()
+
+
+def test_a_new_folder_is_synced_after_its_first_record() -> None:
+    disk = Disk()
+    log = idle_log(disk, 0)
+    assert disk.manager.housekeeping.counts.flushes == 0
+    fill(log, 1)
+    disk.keep_house()
+    assert not log.has_sealed_dirt
+
+
+def test_a_sync_and_a_new_start_of_an_idle_log_are_checkpointed() -> None:
+    disk = Disk()
+    log = idle_log(disk, 3)
+    for change, points in ((log.flush, (3, 0)), (lambda: log.advance_log_start(2), (3, 2))):
+        change()
+        disk.keep_house(CHECKPOINT_INTERVAL_MS)
+        stored = Checkpoints(disk.store).log(log.key)
+        assert stored is not None
+        assert (stored.recovery_point, stored.log_start_offset) == points
+
+
+def test_an_idle_log_obeys_a_new_flush_time() -> None:
+    disk = Disk()
+    log = idle_log(disk, 3)
+    log.configure(LogConfig(flush_ms=3 * CHECKPOINT_INTERVAL_MS))
+    for recovery_point in (0, 3):
+        disk.keep_house(CHECKPOINT_INTERVAL_MS)
+        assert log.recovery_point == recovery_point
+
+
+def test_removed_files_of_an_idle_log_are_unlinked_on_time() -> None:
+    disk = Disk(LogConfig(segment_bytes=1000, file_delete_delay_ms=2 * CHECKPOINT_INTERVAL_MS))
+    log = idle_log(disk, 7)
+    log.truncate_to(2)
+    for are_left in (True, False):
+        disk.keep_house(CHECKPOINT_INTERVAL_MS)
+        assert any(name.endswith(".deleted") for name in disk.vfs.listdir(log.folder)) == are_left
+
+
+def test_a_deleted_log_gets_no_checkpoint() -> None:
+    disk = Disk()
+    log = disk.open()
+    fill(log, 7)
+    disk.keep_house()
+    disk.manager.delete_log(TOPIC_ID, 0)
+    disk.keep_house(CHECKPOINT_INTERVAL_MS)
+    assert Checkpoints(disk.store).log(log.key) is None
