@@ -147,6 +147,9 @@ class Journal:
             raise damaged(path, str(error)) from error
         if (found.header.node_id, found.header.directory_id) != (node_id, directory_id):
             raise damaged(path, "it belongs to another voter or directory")
+        if len(content) < preallocated_bytes:
+            # No crash shortens the file. The voter may have lost votes and acknowledged entries.
+            raise damaged(path, f"it was cut short to {len(content)} bytes")
         journal = cls(
             vfs, folder, found.header, preallocated_bytes=preallocated_bytes, incarnation=0
         )

@@ -302,3 +302,14 @@ def test_entries_must_follow_each_other() -> None:
     journal.add(b"one", 1, 0)
     with pytest.raises(InvariantError):
         journal.add(b"three", 3, 0)
+
+
+def test_a_journal_that_was_cut_short_refuses_the_start() -> None:
+    vfs = _disk()
+    journal = _create(vfs)
+    before_the_vote = journal.bytes_used
+    journal.setCurrentTerm(7, 2)
+    journal.close()
+    vfs.open(f"/q/{FILE_NAME}", OpenMode.WRITE).truncate(before_the_vote)
+    with pytest.raises(ConfigError, match="cut short"):
+        _open(vfs)
