@@ -10,6 +10,13 @@ the logs again. An environment of a newer format is not damaged: `NewerFormat` i
 environment stays as it is. Its removal would cost more than time. Only the checkpoints know which
 records were deleted at a log's start, and below which offset unreadable data is damage and not an
 unfinished write.
+
+LMDB has no checksums, and a wrong log start or leader epoch would make other replicas drop records.
+Every commit therefore writes a *seal*, which is compared with all entries at the start:
+
+    "s"    id of the transaction uint64 | XOR of the CRC-32C of each other key with its value uint32
+
+The first release ignores the seal. Its commits raise the id, so a seal with another id is void.
 """
 
 from __future__ import annotations
@@ -23,6 +30,7 @@ from struct import Struct
 from typing import Any
 
 import lmdb
+from crc32c import crc32c
 
 from storage.checkpoints import FORMAT_VERSION, VERSION_KEY
 from storage.errors import NewerFormat
@@ -40,6 +48,8 @@ _DAMAGE = (
     lmdb.PanicError,
 )
 _DATA_FILE = "data.mdb"
+_SEAL_KEY = b"s"
+_SEAL = Struct(">QI")
 _LMDB_FORMAT = 1
 """The version of LMDB's own file format, in the library's releases 0.9."""
 _LMDB_MAGIC = 0xBEEFC0DE
@@ -57,7 +67,7 @@ class LmdbStore:
 
     def __init__(self, path: str, map_size: int = MAP_SIZE_START) -> None:
         self._path = path
-        self._environment = _open(path, map_size)
+        self._environment, self._checksum = _open(path, map_size)
         # No transaction may be open when the map grows. Only one thread at a time writes.
         self._map_lock = threading.Lock()
         self._failure: OSError | None = None
@@ -90,11 +100,15 @@ class LmdbStore:
         for _ in range(_GROWTHS_MAX):
             try:
                 with self._environment.begin(write=True) as transaction:
+                    checksum = self._checksum
                     for key, value in changes.items():
+                        checksum ^= _checksum(key, transaction.get(key)) ^ _checksum(key, value)
                         if value is None:
                             transaction.delete(key)
                         else:
                             transaction.put(key, value)
+                    transaction.put(_SEAL_KEY, _SEAL.pack(transaction.id(), checksum))
+                self._checksum = checksum
                 return
             except lmdb.MapFullError:
                 self._grow()
@@ -126,7 +140,8 @@ class LmdbStore:
             self._environment.set_mapsize(size + min(size, _MAP_SIZE_STEP_MAX))
 
 
-def _open(path: str, map_size: int) -> Any:
+def _open(path: str, map_size: int) -> tuple[Any, int]:
+    """Return the environment and the checksum of its entries."""
     os.makedirs(path, mode=0o700, exist_ok=True)
     try:
         return _open_environment(path, map_size)
@@ -165,7 +180,7 @@ def refuse_newer_lmdb(path: str) -> None:
                 raise NewerFormat(file, f"{version} of LMDB", _LMDB_FORMAT)
 
 
-def _open_environment(path: str, map_size: int) -> Any:
+def _open_environment(path: str, map_size: int) -> tuple[Any, int]:
     file = os.path.join(path, _DATA_FILE)
     if os.path.exists(file):
         # A map smaller than the file's contents cannot be opened for writing.
@@ -174,9 +189,36 @@ def _open_environment(path: str, map_size: int) -> Any:
         path, map_size=map_size, mode=0o600, max_readers=32, readahead=False, writemap=False
     )
     try:
-        with environment.begin() as transaction:
-            transaction.get(VERSION_KEY)  # finds a damaged page here and not later
-    except lmdb.Error:
+        # Reading a page beyond the end of the file kills the process (SIGBUS). A short file can be
+        # whole, because LMDB may leave free pages unwritten. So add zeros, and let the seal decide.
+        size = (environment.info()["last_pgno"] + 1) * environment.stat()["psize"]
+        if size > map_size + _MAP_SIZE_STEP_MAX:
+            raise lmdb.CorruptedError("its pages reach far beyond its end")
+        if os.path.getsize(file) < size:
+            os.truncate(file, size)
+        return environment, _verify(environment)
+    except (lmdb.Error, OSError):
         environment.close()
         raise
-    return environment
+
+
+def _verify(environment: Any) -> int:
+    """Return the checksum of all entries. Raises lmdb.CorruptedError if the seal has another."""
+    checksum = count = 0
+    with environment.begin() as transaction:
+        for key, value in transaction.cursor():
+            count += 1
+            if key != _SEAL_KEY:
+                checksum ^= _checksum(key, value)
+        if count != environment.stat()["entries"]:
+            raise lmdb.CorruptedError("entries are missing")
+        seal = transaction.get(_SEAL_KEY, b"")
+        if len(seal) == _SEAL.size:
+            transaction_id, sealed = _SEAL.unpack(seal)
+            if transaction_id == transaction.id() and sealed != checksum:
+                raise lmdb.CorruptedError("its checksum is wrong")
+    return checksum
+
+
+def _checksum(key: bytes, value: bytes | None) -> int:
+    return 0 if value is None else crc32c(key + value)

@@ -22,7 +22,7 @@ import os
 from dataclasses import dataclass
 
 from ottla.core.errors import DecodeError
-from ottla.record.batch import BatchHeader, read_header
+from ottla.record.batch import HEADER_SIZE, BatchHeader, read_header
 from ottla.record.build import empty_batch
 from storage import names
 from storage.checkpoints import Checkpoints, LogKey
@@ -326,6 +326,11 @@ class _Loader:
                         f"the batch at byte {position} of {segment.path}.log has leader epoch "
                         f"{header.leader_epoch} after {self._last_epoch}"
                     )
+                if (
+                    header.base_offset > segment.next_offset
+                    or header.leader_epoch > self._last_epoch
+                ):
+                    self._check_jump(segment, header, position + header.size, size)
                 self._visit(segment, position, header)
                 segment.note(header, interval)
         except DecodeError as error:
@@ -338,6 +343,25 @@ class _Loader:
                 size - segment.size,
             )
         return segment.size
+
+    def _check_jump(self, segment: Segment, header: BatchHeader, end: int, size: int) -> None:
+        """Raise DecodeError if the offset or the leader epoch jumps in this batch alone.
+
+        No CRC covers these fields. If the next batch, at byte `end`, continues as if there was no
+        jump, this batch is the damaged one. The log must not end with it.
+        """
+        try:
+            _, after = next(walk_headers(segment.file, end, size, HEADER_SIZE))
+        except (DecodeError, StopIteration):
+            return
+        if after.base_offset == segment.next_offset + header.last_offset_delta + 1 and (
+            header.base_offset > segment.next_offset
+            or self._last_epoch <= after.leader_epoch < header.leader_epoch
+        ):
+            raise DecodeError(
+                f"the batch before byte {end} of {segment.path}.log has offset "
+                f"{header.base_offset} and leader epoch {header.leader_epoch}, which do not fit"
+            )
 
     def _drop(self, bases: list[int]) -> None:
         """Remove the segments after the end of the log, the last one first."""
@@ -387,9 +411,13 @@ class _Loader:
             for segment in filled:
                 for _, header in walk_headers(segment.file, 0, segment.size):
                     newest = self._epochs.latest()
-                    if header.leader_epoch >= 0 and (
-                        newest is None or header.leader_epoch > newest
-                    ):
+                    if newest is not None and 0 <= header.leader_epoch < newest:
+                        # With these epochs, a leader would make its followers truncate.
+                        raise DecodeError(
+                            f"{segment.path}.log has leader epoch {header.leader_epoch} "
+                            f"after {newest}"
+                        )
+                    if header.leader_epoch >= 0:
                         self._epochs.assign(header.leader_epoch, header.base_offset)
         except DecodeError as error:
             raise self._damaged(str(error), self._recovery_point) from error

@@ -202,8 +202,23 @@ class Segment:
         """
         for position, header in self._walk_from(offset):
             if header.next_offset > offset:
+                if header.base_offset > offset:
+                    self._check_gap(offset, position)
                 return position, header
         raise DecodeError(f"offset {offset} is not in {self.path}.log")
+
+    def _check_gap(self, offset: int, found_position: int) -> None:
+        """Raise DecodeError unless compaction explains that no batch holds `offset`.
+
+        A damaged base offset leaves a gap too, but then its batch overlaps one of its neighbours.
+        """
+        end_offset = self.base_offset
+        for position, header in self._walk_from(offset):
+            if header.base_offset < end_offset or header.next_offset > self.next_offset:
+                raise DecodeError(f"the offsets around byte {position} of {self.path}.log overlap")
+            end_offset = header.next_offset
+            if position > found_position or end_offset == self.next_offset:
+                return
 
     def boundary_at(self, offset: int) -> tuple[int, int]:
         """Return (position, end offset) after the batches that lie wholly below `offset`."""
@@ -362,6 +377,12 @@ class Segment:
     def _adopt_max_timestamp(self, last_entry: tuple[int, int] | None) -> None:
         # If the index was saved on sealing or closing, its last entry has the largest timestamp.
         self.max_timestamp, self.max_timestamp_offset = last_entry or (-1, self.base_offset)
+        # The index has no checksum. With a timestamp that is too low, retention would delete the
+        # segment early, and the followers would adopt the new log start.
+        for offset in {self.max_timestamp_offset, self.next_offset - 1} if self.size else ():
+            saved = self.max_timestamp
+            if self.locate(offset)[1].max_timestamp > saved:
+                raise DecodeError(f"the time index of {self.path}.log lacks its newest timestamp")
 
     def _check_last_entries(
         self, last: tuple[int, int] | None, last_time: tuple[int, int] | None

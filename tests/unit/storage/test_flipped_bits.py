@@ -1,0 +1,93 @@
+"""Damage to what no CRC of a batch covers: offsets, leader epochs, indexes and checkpoints."""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing
+from pathlib import Path
+
+import lmdb
+import pytest
+
+from storage.errors import LogDamaged
+from storage.lmdb_store import LmdbStore
+from storage.vfs import OpenMode
+from tests.support.disk import Disk, batch, fill
+
+SIZE = len(batch())
+OFFSET, EPOCH = 7, 15  # the lowest bytes of these fields
+
+
+def flip(disk: Disk, path: str, position: int, mask: int) -> None:
+    file = disk.vfs.open(path, OpenMode.WRITE)
+    position %= file.size()
+    file.pwrite(bytes([file.pread(1, position)[0] ^ mask]), position)
+
+
+@pytest.mark.parametrize("field", [OFFSET, EPOCH])
+def test_recovery_ends_the_log_before_a_batch_that_jumps_alone(field: int) -> None:
+    disk = Disk()
+    fill(disk.open(), 4)
+    flip(disk, disk.path(0), 2 * SIZE + field, 16)
+    log = disk.process_crash()
+    assert (log.log_end_offset, log.last_epoch) == (2, 0)
+
+
+def test_leader_epochs_are_not_rebuilt_from_a_damaged_batch() -> None:
+    disk = Disk()
+    fill(disk.open(), 4)
+    flip(disk, disk.path(0), EPOCH, 1)
+    with pytest.raises(LogDamaged):
+        disk.restart()
+
+
+@pytest.mark.parametrize("mask", [1, 2], ids=["lower", "higher"])
+def test_a_wrong_offset_does_not_pass_for_a_gap_of_compaction(mask: int) -> None:
+    disk = Disk()
+    log = disk.open()
+    fill(log, 12)
+    flip(disk, disk.path(0), SIZE + OFFSET, mask)
+    with pytest.raises(LogDamaged):
+        log.read(1, 1, end_offset=12)
+
+
+def test_a_damaged_time_index_does_not_make_a_segment_older() -> None:
+    disk = Disk()
+    fill(disk.open(), 12)
+    newest = disk.restart().segments[0].max_timestamp
+    flip(disk, disk.path(0, ".timeindex"), -6, 2)  # 512 ms
+    assert disk.restart().segments[0].max_timestamp == newest
+
+
+@pytest.fixture
+def stored(tmp_path: Path) -> Path:
+    with closing(LmdbStore(str(tmp_path / "store"))) as store:
+        store.write({b"log": b"start=0", b"gone": b"soon"})
+        store.write({b"log": b"start=2", b"gone": None})
+    assert read(tmp_path / "store") == b"start=2"
+    return tmp_path / "store"
+
+
+def read(path: Path) -> bytes | None:
+    with closing(LmdbStore(str(path))) as store:
+        return store.read(b"log")
+
+
+def test_checkpoints_with_a_flipped_bit_are_put_aside(stored: Path) -> None:
+    file = stored / "data.mdb"
+    file.write_bytes(file.read_bytes().replace(b"start=2", b"start=6"))
+    assert read(stored) is None
+    assert stored.with_suffix(".damaged").is_dir()
+
+
+def test_checkpoints_that_were_cut_short_are_put_aside(stored: Path) -> None:
+    os.truncate(stored / "data.mdb", 2 * os.sysconf("SC_PAGE_SIZE"))
+    assert read(stored) is None
+
+
+def test_a_commit_of_the_first_release_is_no_damage(stored: Path) -> None:
+    with lmdb.open(str(stored)) as environment, environment.begin(write=True) as transaction:
+        transaction.put(b"log", b"start=6")
+    with closing(LmdbStore(str(stored))) as store:
+        store.write({b"other": b"sealed again"})
+    assert read(stored) == b"start=6"
