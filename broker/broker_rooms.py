@@ -28,6 +28,7 @@ from broker.quotas.connection_rates import ConnectionRates
 from broker.replication.high_watermark_service import HighWatermarkService
 from broker.replication.manager import ReplicaManager
 from broker.replication.remote_ends import RemoteEnds
+from broker.replication.unproven_replicas import UnprovenReplicas
 from broker.security.authorizer import AclAuthorizer, AllowAll, Authorizer
 from broker.security.delegation_tokens import DelegationTokens
 from broker.security.settings import AccessSettings
@@ -98,7 +99,7 @@ class BrokerRooms:
             channels=lambda address: open_channel(address, tls.current().credentials),
             ready=self.ready,
             log_positions=self._log_positions,
-            replica_states=lambda: self.replicas.replica_states(),
+            replica_states=lambda: {**self.replicas.replica_states(), **self._unproven.states()},
             replicas_changed=replicas_changed,
         )
         self.replicas = ReplicaManager(
@@ -109,6 +110,13 @@ class BrokerRooms:
             clock,
             tls=lambda: tls.current().dialling,
             replicas_changed=replicas_changed,
+        )
+        self._unproven: UnprovenReplicas = UnprovenReplicas(
+            settings.node_id,
+            cache,
+            lambda: self.client.broker_epoch,
+            self.replicas.maybe_partition,
+            replicas_changed,
         )
         self.audit = open_audit(
             settings.audit,

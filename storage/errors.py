@@ -38,6 +38,10 @@ class LogDamaged(ProtocolError):
         super().__init__(ErrorCode.KAFKA_STORAGE_ERROR, message)
 
 
+class DamagedBatch(OSError):
+    """A read returned other bytes than were written. Only this log is affected, not its disk."""
+
+
 class IndexesNotSaved(OSError):
     """The batches of a segment are synced, but the disk has no room for its indexes.
 

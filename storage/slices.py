@@ -2,6 +2,13 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections.abc import Sequence
+from operator import itemgetter
+
+from ottla.core.errors import DecodeError
+from ottla.record.batch import crc_matches, iter_headers
+from storage.errors import DamagedBatch
 from storage.vfs import VfsFile
 
 
@@ -38,3 +45,45 @@ class LogSlice:
     def read(self) -> bytes:
         """Return a copy of the bytes."""
         return self._file.pread(self._size, self.position)
+
+
+class VerifiedSlice(LogSlice):
+    """A slice whose `read` checks every batch. `epochs` are the log's (leader epoch, start offset).
+
+    The CRC covers neither the base offset nor the leader epoch of a batch. A follower would accept
+    higher values for both, so only the log that holds the batch can notice that they are wrong.
+    """
+
+    __slots__ = ("_epochs",)
+
+    def __init__(self, found: LogSlice, epochs: Sequence[tuple[int, int]]) -> None:
+        super().__init__(
+            found._file, found.position, found.size, found.base_offset, found.end_offset
+        )
+        self._epochs = epochs
+
+    def read(self) -> bytes:
+        """Return a copy of the bytes, in any thread. Raises DamagedBatch."""
+        data = super().read()
+        try:
+            self._verify(data)
+        except DecodeError as error:
+            raise DamagedBatch(f"{self._file.path}, from byte {self.position}: {error}") from error
+        return data
+
+    def _verify(self, data: bytes) -> None:
+        if len(data) < self.size:
+            raise DecodeError("the file was cut short")
+        offset = self.base_offset
+        start_offset_of = itemgetter(1)
+        for position, header in iter_headers(data):
+            if not crc_matches(data, position, header):
+                raise DecodeError(f"the batch at offset {offset} has a wrong CRC")
+            if header.base_offset < offset or header.next_offset > self.end_offset:
+                raise DecodeError(f"the batch at offset {offset} claims {header.base_offset}")
+            begun = bisect_right(self._epochs, header.last_offset, key=start_offset_of)
+            if begun and header.leader_epoch not in (self._epochs[begun - 1][0], -1):
+                raise DecodeError(
+                    f"the batch at offset {offset} claims leader epoch {header.leader_epoch}"
+                )
+            offset = header.next_offset

@@ -26,6 +26,7 @@ from broker.replication.isr import (
     WaitersReleased,
 )
 from broker.replication.partition_machine import PartitionMachine, Role
+from broker.replication.probation import Probation
 from broker.replication.progress import BrokerView, PartitionView
 from broker.replication.seams import FetchWaiter, LeadershipChange
 from broker.replication.tail import TailBudget
@@ -72,6 +73,7 @@ class Replica:
         "internal",
         "log",
         "machine",
+        "probation",
         "throttled",
         "topic",
         "topic_id",
@@ -99,6 +101,8 @@ class Replica:
         self.traffic = TopicTraffic() if traffic is None else traffic
         """Shared by all partitions of the topic."""
         self.machine = machine
+        self.probation: Probation | None = None
+        """Set while this broker leads with a log that may have lost its end."""
         self.throttled = NOT_THROTTLED
         """By the configs of the topic."""
         self.feed = ReplicaFeed(host.tail_budget)
@@ -200,6 +204,10 @@ class Replica:
                 else ErrorCode.UNKNOWN_LEADER_EPOCH
             )
         self._check_leads(may_follow)
+        if self.probation is not None and not self.probation.may_serve(self.host.clock.now_ms()):
+            raise ProtocolError(
+                ErrorCode.NOT_LEADER_OR_FOLLOWER, "the leader waits for another eligible replica"
+            )
 
     def _check_leads(self, may_follow: bool = False) -> None:
         role = self.machine.role

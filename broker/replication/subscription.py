@@ -16,7 +16,9 @@ from broker.replication.frames import Subscribe
 from broker.replication.replica import Replica
 from broker.replication.throttled_replicas import NOT_THROTTLED
 from broker.replication.truncation import Verdict, decide_verdict
-from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from storage.errors import DamagedBatch, LogDamaged
+from storage.slices import VerifiedSlice
 
 if TYPE_CHECKING:
     from storage.log import LogSlice
@@ -101,6 +103,7 @@ class Subscription:
         requests out of order, and the older one has a position that the log may have lost.
         NOT_LEADER_OR_FOLLOWER if the follower is no replica: a broker can learn that it was added
         before its leader does, and an acknowledgement would not count yet. It asks again.
+        The same code while the leader is on probation (probation.py).
         FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH.
         """
         partition = self.partition
@@ -112,6 +115,12 @@ class Subscription:
             )
         if not machine.on_subscribe_request(self.follower_id, ask.broker_epoch, request):
             raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, "it has asked anew since")
+        if partition.probation is not None and ask.leader_epoch == machine.leader_epoch:
+            partition.probation.on_follower(
+                self.follower_id,
+                partition.host.clock.now_ms(),
+                is_longer=ask.log_end_offset > machine.epoch_start_offset,
+            )
         partition.check_leader(ask.leader_epoch)
         log = partition.usable_log
         return decide_verdict(ask, log.epochs.entries, log.log_start_offset, log.log_end_offset)
@@ -183,20 +192,28 @@ class Subscription:
         """The next whole batches from `position` on, and the offset after them. None at the end.
 
         Batches that are no longer in memory are returned as their place in the files of the log.
+        Reading them verifies them, so that damage on this disk never reaches a follower.
 
         OFFSET_OUT_OF_RANGE if retention has deleted `position`.
         """
         partition = self.partition
         try:
-            return partition.feed.find(partition.usable_log, self.position, bytes_max)
+            log = partition.usable_log
+            found = partition.feed.find(log, self.position, bytes_max)
         except ProtocolError as error:
             partition.note_failure(error)
             raise
+        if found is None or isinstance(found, tuple):
+            return found
+        return VerifiedSlice(found, log.epochs.entries)
 
     def fail_reading(self, error: OSError) -> NoReturn:
         """A slice that `find` returned cannot be read."""
         partition = self.partition
         try:
+            if isinstance(error, DamagedBatch):
+                partition.usable_log.fail_damaged(DecodeError(str(error)))
+                raise LogDamaged(str(error))
             partition.usable_log.fail_reading(error)
         except ProtocolError as failure:
             partition.note_failure(failure)

@@ -173,7 +173,11 @@ class Reads:
     def complete(self) -> None:
         waiting, self.waiting = self.waiting, []
         for found, done in waiting:
-            done(found.read() if self.failure is None else self.failure)
+            try:
+                read = self.failure or found.read()
+            except OSError as error:
+                read = error
+            done(read)
 
 
 def leader_session(

@@ -1,0 +1,111 @@
+"""Broker 1 crashed and is elected. Broker 2 is eligible too, and broker 3 is not."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import count
+
+import pytest
+
+from broker.control.metadata_cache import MetadataCache
+from broker.control.requests import ReplicaState
+from broker.replication.frames import Subscribe
+from broker.replication.probation import WAIT_MS
+from broker.replication.seams import view_of
+from broker.replication.subscription import Subscription
+from broker.replication.unproven_replicas import UnprovenReplicas
+from controller.state import BrokerRegistration, ClusterState, PartitionMetadata, TopicMetadata
+from ottla.core.errors import ErrorCode, ProtocolError
+from storage.directory import StopState
+from tests.unit.broker.replication.replication_support import TOPIC_ID, Host, fill, leader_session
+
+END = 3
+
+
+class World:
+    def __init__(self, stop_state: StopState = StopState.PROCESS_CRASH) -> None:
+        self.host = Host()
+        self.host.logs.directories[0].stop_state = stop_state
+        self.replica = self.host.partition(min_insync=2)
+        fill(self.replica, *[b"record"] * END)
+        self.cache = MetadataCache()
+        self.changed = asyncio.Event()
+        self.numbers = count(1)
+        self.unproven = UnprovenReplicas(
+            1, self.cache, lambda: 10, lambda *_: self.replica, self.changed
+        )
+        self.publish(isr=(), elr=(1, 2))
+        self.publish(isr=(1,), elr=(2,))
+
+    def publish(self, *, isr: tuple[int, ...], elr: tuple[int, ...]) -> None:
+        """New metadata, in which the first member of the ISR leads."""
+        number, leader_id = next(self.numbers), next(iter(isr), None)
+        leader_epoch = self.replica.leader_epoch + (leader_id != self.replica.leader_id)
+        info = PartitionMetadata(TOPIC_ID, 0, (1, 2, 3), isr, leader_id, leader_epoch, number, elr)
+        state = ClusterState()
+        state.replay(BrokerRegistration(1, 10, bytes(16), (), "", 0, None, False, False, ()))
+        state.topics[TOPIC_ID] = TopicMetadata("topic", TOPIC_ID, (info,), False)
+        self.cache.install(state, number, 1)
+        self.replica.apply(view_of(info))
+
+    def refuses(self, follower_id: int, log_end_offset: int) -> bool:
+        """Whether the follower must ask again, and is told neither to append nor to truncate."""
+        replica = self.replica
+        ask = Subscribe(TOPIC_ID, 0, replica.leader_epoch, follower_id * 10, log_end_offset, 0, 0)
+        subscription = Subscription(leader_session(self.host), 1, replica, follower_id, 0)
+        try:
+            subscription.admit(ask, next(self.numbers))
+        except ProtocolError as error:
+            return error.code is ErrorCode.NOT_LEADER_OR_FOLLOWER
+        return False
+
+
+def test_a_leader_with_a_shorter_log_than_an_eligible_replica_resigns() -> None:
+    world = World()
+    assert world.refuses(2, END + 1)
+    assert world.unproven.states() == {(TOPIC_ID, 0): ReplicaState.OFFLINE}
+    assert world.changed.is_set()
+    world.host.clock.advance(WAIT_MS)
+    assert world.refuses(3, 1)
+    world.publish(isr=(2,), elr=())
+    assert world.unproven.states() == {}
+    world.replica.check_leader(-1, may_follow=True)
+
+
+def test_readers_and_other_followers_wait_for_an_eligible_replica() -> None:
+    world = World()
+    assert world.refuses(3, 1)
+    with pytest.raises(ProtocolError):
+        world.replica.check_leader(-1)
+    assert not world.refuses(2, END)
+    assert not world.refuses(3, END + 1)
+    world.replica.check_leader(-1)
+    assert world.unproven.states() == {}
+
+
+def test_the_wait_ends_if_no_log_is_longer() -> None:
+    world = World()
+    world.host.clock.advance(WAIT_MS)
+    world.replica.check_leader(-1)
+    assert not world.refuses(3, END)
+
+
+def test_a_longer_log_is_kept_for_as_long_as_another_replica_is_eligible() -> None:
+    world = World()
+    world.host.clock.advance(100 * WAIT_MS)
+    fill(world.replica, b"acks=1", b"hides nothing")
+    assert world.refuses(3, END + 1)
+    assert world.unproven.states() == {}
+    world.publish(isr=(1,), elr=())
+    assert not world.refuses(3, END + 1)
+
+
+def test_a_clean_stop_needs_no_probation() -> None:
+    assert not World(StopState.CLEAN).refuses(3, END + 1)
+
+
+def test_a_replica_that_was_in_sync_since_the_crash_needs_no_probation() -> None:
+    world = World()
+    world.publish(isr=(2, 1), elr=())
+    world.publish(isr=(1,), elr=(2,))
+    assert not world.refuses(3, END + 1)
