@@ -1,0 +1,74 @@
+"""The damage campaign (`make damage`): damaged files, power cuts and clock jumps on real nodes.
+
+docs/safety.md describes the faults and has the results. The repetitions of one fault share a
+cluster. A repetition that fails leaves the cluster's folder behind, and the next gets a new one.
+"""
+
+# ruff: noqa: T201
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from tests.chaos.damage import results
+from tests.chaos.damage.machines import Machines
+from tests.chaos.damage.plan import Fault, Plan
+from tests.chaos.damage.repetition import Repetition
+from tests.chaos.hosts import faketime_library
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.chaos.damage", description=__doc__)
+    parser.add_argument("--faults", nargs="+", type=Fault, choices=Fault, default=list(Fault))
+    parser.add_argument("--times", type=int, default=50, help="repetitions of each fault")
+    parser.add_argument("--first", type=int, default=0, help="the number of the first repetition")
+    parser.add_argument(
+        "--results", type=Path, help="append results to this file, and skip those that it has"
+    )
+    options = parser.parse_args()
+    if Fault.POWER in options.faults and os.geteuid():
+        parser.error("power cuts need root; choose other faults with --faults")
+    if Fault.CLOCK in options.faults and faketime_library() is None:
+        parser.error("clocks need the package faketime; choose other faults with --faults")
+    done = results.load(options.results) if options.results else []
+    commit = subprocess.getoutput("git describe --always --dirty")
+    for fault in options.faults:
+        numbers = set(range(options.first, options.first + options.times))
+        numbers -= {result.number for result in done if result.fault == fault}
+        for result in _repeat(fault, sorted(numbers)):
+            result.commit = commit
+            done.append(result)
+            if options.results:
+                results.append(options.results, result)
+    print(results.table(done))
+    return int(any(result.problems for result in done))
+
+
+def _repeat(fault: Fault, numbers: list[int]) -> Iterator[results.Result]:
+    while numbers:
+        folder = Path(tempfile.mkdtemp(prefix="ottla-damage-"))
+        problems: list[str] = []
+        with Machines(folder, fault) as cluster:
+            while numbers and not problems:
+                began_at = time.monotonic()
+                result = Repetition(cluster, Plan(fault, numbers.pop(0))).run()
+                took = time.monotonic() - began_at
+                print(f"{fault} {result.number}, {took:.0f} s", *result.story, sep="; ", flush=True)
+                problems = result.problems
+                yield result
+        if problems:
+            print(f"FAILED, see {folder}", *problems, sep="\n  ", flush=True)
+        else:
+            shutil.rmtree(folder)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

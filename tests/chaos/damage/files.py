@@ -1,0 +1,80 @@
+"""Damages the files of a node that does not run, and measures what is left of a log."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+from collections.abc import Sequence
+from pathlib import Path
+
+from ottla.core.errors import DecodeError
+from ottla.record.batch import crc_matches, iter_headers
+
+_PATTERNS = {
+    "segment": "*.log",
+    "last segment": "*.log",
+    "batch header": "*.log",
+    "offset index": "*.index",
+    "time index": "*.timeindex",
+    "partition.metadata": "partition.metadata",
+}
+_BYTES_WITHOUT_CRC = (3, 6, 7, 7, 10, 11, 12, 15, 15)
+"""Of a batch's base offset, length and leader epoch. Low bytes give the most plausible values."""
+
+
+def choose(node: Path, logs: Sequence[Path], kind: str, rng: random.Random) -> list[Path]:
+    """The files of a kind in `plan.FILES`: one of the node, or one of each log that has any."""
+    if kind not in _PATTERNS:
+        return [node / kind]
+    chosen = []
+    for log in logs:
+        if found := [path for path in sorted(log.glob(_PATTERNS[kind])) if path.stat().st_size]:
+            chosen.append(found[-1] if kind == "last segment" else rng.choice(found))
+    return chosen
+
+
+def flip(path: Path, kind: str, rng: random.Random) -> str:
+    """Flip one bit, and return which."""
+    data = bytearray(path.read_bytes())
+    if kind == "batch header":
+        position = _some_batch(data, rng) + rng.choice(_BYTES_WITHOUT_CRC)
+    elif path.suffix == ".mdb":  # its pages are mostly empty
+        position = rng.choice([index for index, byte in enumerate(data) if byte])
+    else:
+        position = _some_byte(data, rng)
+    bit = rng.randrange(8)
+    data[position] ^= 1 << bit
+    path.write_bytes(data)
+    return f"{path.parent.name}/{path.name}: bit {bit} of byte {position} of {len(data)}"
+
+
+def cut(path: Path, kind: str, rng: random.Random) -> str:
+    """Cut the file short, and return where. A cut at a batch header leaves only whole batches."""
+    data = bytearray(path.read_bytes())
+    size = _some_batch(data, rng) if kind == "batch header" else _some_byte(data, rng)
+    path.write_bytes(data[:size])
+    return f"{path.parent.name}/{path.name}: {size} of {len(data)} bytes"
+
+
+def intact_offsets(log: Path) -> set[int]:
+    """The offsets in the batches of a log that can be found and have a correct CRC."""
+    offsets: set[int] = set()
+    for path in log.glob("*.log"):
+        data = path.read_bytes()
+        with contextlib.suppress(DecodeError):
+            for position, header in iter_headers(data):
+                if crc_matches(data, position, header):
+                    offsets.update(range(header.base_offset, header.next_offset))
+    return offsets
+
+
+def _some_batch(data: bytearray, rng: random.Random) -> int:
+    positions = {0}
+    with contextlib.suppress(DecodeError):  # a kill can tear the last batch
+        positions.update(position for position, _ in iter_headers(data))
+    return rng.choice(sorted(positions))
+
+
+def _some_byte(data: bytearray, rng: random.Random) -> int:
+    """A position before the padding of a journal or a mark."""
+    return rng.randrange(len(data.rstrip(b"\0\n")))

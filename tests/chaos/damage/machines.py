@@ -1,0 +1,94 @@
+"""Three nodes on loopback, with disks that lose power or clocks that jump, and their operator."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+from pathlib import Path
+from unittest.mock import patch
+
+from controller.quorum.bootstrap import format_joiner
+from ottla.client.admin import Admin
+from ottla.local.plan import SettingValue
+from ottla.testing import Cluster
+from tests.chaos.damage.plan import Fault
+from tests.chaos.hosts import faketime_library
+from tests.support.mounts import Ext4
+
+NODES = (1, 2, 3)
+DISK_MB = 256
+SETTINGS: dict[str, SettingValue] = {
+    # Retention keeps its default of seven days, but acts on a wrong time at once.
+    "log.retention.check.interval.ms": 500,
+    "ottla.log.min.free.bytes": 1 << 20,
+}
+
+
+class Machines(Cluster):
+    """A cluster with what `fault` needs. Power cuts need root, and clocks need `faketime`."""
+
+    def __init__(self, directory: Path, fault: Fault) -> None:
+        super().__init__(len(NODES), directory=directory, settings=SETTINGS)
+        self.folders = {node: directory / f"node-{node}" for node in NODES}
+        self.disks = {n: Ext4(self.folders[n], DISK_MB) for n in NODES if fault is Fault.POWER}
+        self._fault = fault
+        self._mounts = contextlib.ExitStack()
+
+    def _start(self) -> None:
+        for disk in self.disks.values():
+            self._mounts.enter_context(disk.mounted())
+        super()._start()
+
+    def close(self) -> None:
+        super().close()
+        self._mounts.close()
+
+    def start(self, node_id: int, *, wait: bool = True) -> None:
+        environment = {}
+        if self._fault is Fault.CLOCK:
+            environment = {
+                "LD_PRELOAD": str(faketime_library()),
+                "FAKETIME_TIMESTAMP_FILE": str(self.set_clock(node_id, 0)),
+                "FAKETIME_CACHE_DURATION": "1",
+                "FAKETIME_DISABLE_SHM": "1",
+                "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            }
+        with patch.dict(os.environ, environment):
+            super().start(node_id, wait=wait)
+
+    def start_all(self) -> None:
+        for node in sorted(set(NODES) - set(self.running)):
+            self.start(node, wait=False)
+        self._wait_ready()
+
+    def set_clock(self, node: int, seconds: int) -> Path:
+        """Within two seconds, the wall clock of this process is so far ahead. Returns its file."""
+        file = self.directory / f"clock-{node}"
+        file.with_suffix(".new").write_text(f"{seconds:+d}")
+        return file.with_suffix(".new").replace(file)
+
+    def why_ended(self, node: int) -> str:
+        return self._cluster.why_ended(node)
+
+    def replace_logs(self, node: int) -> None:
+        """What docs/safety.md tells an operator whose node refuses its log directory."""
+        shutil.rmtree(self.folders[node] / "log")
+        self.start(node)
+
+    def replace_voter(self, node: int) -> None:
+        """The same for the folder of a voter."""
+        plan = self._cluster.plan
+        folder = self.folders[node] / "metadata"
+        shutil.rmtree(folder)
+        mark = format_joiner(str(folder), plan.cluster_id, node)  # as --join does
+        self.start(node)
+        ports = plan.node(node)
+        with Admin(self.bootstrap, timeout_seconds=60) as admin:
+            admin.remove_voter(node)
+            admin.add_voter(
+                node,
+                mark.directory_id,
+                ("127.0.0.1", ports.raft_port),
+                ("127.0.0.1", ports.internal_port),
+            )
