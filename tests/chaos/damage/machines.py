@@ -22,6 +22,7 @@ SETTINGS: dict[str, SettingValue] = {
     # Retention keeps its default of seven days, but acts on a wrong time at once.
     "log.retention.check.interval.ms": 500,
     "ottla.log.min.free.bytes": 1 << 20,
+    "offsets.topic.num.partitions": 1,
 }
 
 
