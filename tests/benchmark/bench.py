@@ -30,31 +30,10 @@ from tests.benchmark.measure import Brokers, Measure, print_table
 from tests.benchmark.requests import answer, produce_request
 from tests.benchmark.scrape import scrape
 from tests.benchmark.small import small
+from tests.benchmark.start import start
 from tests.support.topics import create_topic
 
 MB = 1_000_000
-
-
-def start_to_first_produce(measures: list[Measure], tries: int) -> None:
-    """From nothing to an acknowledged record with three replicas."""
-    measure = Measure("start to first acknowledged produce", "s", True, "3 s")
-    memory = Measure("idle memory of a node", "MiB", True, "90 MiB")
-    for _ in range(tries):
-        began = time.monotonic()
-        with Cluster(brokers=3) as cluster:
-            create_topic(cluster.bootstrap, "first")
-            producer = confluent_kafka.Producer(
-                {"bootstrap.servers": cluster.bootstrap, "acks": "all"}
-            )
-            producer.produce("first", b"x")
-            if producer.flush(60):
-                raise RuntimeError("the first record was not acknowledged")
-            measure.values.append(time.monotonic() - began)
-            brokers = Brokers(cluster)
-            measure.cpu_seconds.append(brokers.cpu_seconds())
-            time.sleep(2)
-            memory.values += brokers.resident_megabytes()
-    measures += [measure, memory]
 
 
 def settle(cluster: Cluster, topic: str, partitions: int) -> None:
@@ -228,7 +207,7 @@ def main() -> None:
         "scrape, small, access",
     )
     parser.add_argument("--json", action="store_true", help="print JSON instead of the table")
-    parser.add_argument("--tries", type=int, default=None, help="of each fail-over; default 5, 1")
+    parser.add_argument("--tries", type=int, default=None, help="of each start or fail-over")
     options = parser.parse_args()
     tries = 1 if options.quick else 3
     total = 50 * MB if options.quick else 300 * MB
@@ -243,7 +222,7 @@ def main() -> None:
         file=sys.stderr,
     )
     if wanted("start"):
-        start_to_first_produce(measures, 1 if options.quick else 5)
+        start(measures, 1 if options.quick else options.tries or 5)
     if any(wanted(name) for name in ("produce", "large", "latency")):
         with (
             tempfile.TemporaryDirectory(prefix="ottla-bench-") as folder,

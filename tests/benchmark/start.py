@@ -1,0 +1,107 @@
+"""`make bench ONLY=start`: how soon three nodes serve, and their memory while they are idle.
+
+RSS counts every page that a node has in memory. PSS divides each shared page among the processes
+that share it, so the PSS of all nodes adds up to what the cluster costs. Other Python processes on
+the machine lower it a little, because they share the interpreter.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import confluent_kafka
+
+from broker.handlers import LATER_SECONDS
+from tests.benchmark.measure import Measure
+from tests.support.shell import User, first_port
+from tests.support.topics import create_topic
+
+_TEST_RUN = """
+import time
+from ottla.testing import Cluster
+
+for _ in range(2):
+    began = time.monotonic()
+    with Cluster(brokers=3):
+        print(time.monotonic() - began)
+"""
+
+
+def start(measures: list[Measure], tries: int) -> None:
+    _ottla_up(measures, tries)
+    _test_clusters(measures, tries)
+
+
+def _ottla_up(measures: list[Measure], tries: int) -> None:
+    """From typing the command to a record that three replicas of a new topic have."""
+    ready = Measure("`ottla up --detach` returns", "s", True)
+    record = Measure("`ottla up` to first acknowledged record", "s", True, "0.6 s")
+    memory = {
+        field: Measure(f"idle memory of a node, {field.upper()}", "MB", True, "40 MB")
+        for field in ("Rss", "Pss")
+    }
+    for attempt in range(tries + 1):
+        with tempfile.TemporaryDirectory(prefix="ottla-bench-") as folder:
+            user, port = User(Path(folder)), first_port(3)
+            user.environment.pop("PYTHONDONTWRITEBYTECODE", None)
+            cpu_before, began = _children_cpu_seconds(), time.monotonic()
+            user.well("up", "--detach", "--port", port)
+            try:
+                returned = time.monotonic()
+                acknowledged = _first_record(f"127.0.0.1:{port}")
+                if attempt == 0:
+                    continue  # it compiles the modules, which installing a package also does
+                pids = user.pids().values()
+                ready.values.append(returned - began)
+                record.values.append(acknowledged - began)
+                command = _children_cpu_seconds() - cpu_before  # with its launcher
+                record.cpu_seconds.append(command + sum(map(_cpu_seconds, pids)))
+                if attempt == tries:
+                    time.sleep(LATER_SECONDS + 3)  # until the nodes have loaded all handlers
+                    for field, measure in memory.items():
+                        measure.values += [_megabytes(pid, field) for pid in pids]
+            finally:
+                user.well("down")
+    measures += [ready, record, *memory.values()]
+
+
+def _test_clusters(measures: list[Measure], tries: int) -> None:
+    first = Measure("`Cluster` ready, the first of a process", "s", True, "0.5 s")
+    later = Measure("`Cluster` ready, a later one", "s", True, "0.5 s")
+    for _ in range(tries):
+        printed = subprocess.check_output([sys.executable, "-I", "-c", _TEST_RUN], timeout=150)
+        for measure, seconds in zip((first, later), printed.split(), strict=True):
+            measure.values.append(float(seconds))
+    measures += [first, later]
+
+
+def _first_record(bootstrap: str) -> float:
+    """Create a topic and write to it. Returns the time of the acknowledgement."""
+    create_topic(bootstrap, "first")
+    errors = []
+    producer = confluent_kafka.Producer({"bootstrap.servers": bootstrap, "acks": "all"})
+    producer.produce("first", b"x", on_delivery=lambda error, _: errors.append(error))
+    producer.flush(60)
+    if errors != [None]:
+        raise RuntimeError(f"the first record was not acknowledged: {errors}")
+    return time.monotonic()
+
+
+def _children_cpu_seconds() -> float:
+    times = os.times()
+    return times.children_user + times.children_system
+
+
+def _cpu_seconds(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def _megabytes(pid: int, field: str) -> float:
+    words = Path(f"/proc/{pid}/smaps_rollup").read_text().split()
+    return int(words[words.index(f"{field}:") + 1]) * 1024 / 1e6
