@@ -11,32 +11,26 @@ import os
 import sys
 import traceback
 from collections.abc import Sequence
+from importlib import import_module
 from typing import Annotated
 
 import typer
 
 from ottla.cli import connection_options
-from ottla.cli.acl import app as acl_app
-from ottla.cli.broker import app as broker_app
-from ottla.cli.certs import app as certs_app
-from ottla.cli.config import app as config_app
-from ottla.cli.consume import consume
-from ottla.cli.group import app as group_app
-from ottla.cli.leader import app as leader_app
 from ottla.cli.output import fail, say
 from ottla.cli.plugins import PluginGroup
-from ottla.cli.produce import produce
-from ottla.cli.quorum import app as quorum_app
-from ottla.cli.quota import app as quota_app
-from ottla.cli.reassign import app as reassign_app
-from ottla.cli.topic import app as topic_app
-from ottla.cli.txn import app as txn_app
-from ottla.cli.upgrade import app as upgrade_app
-from ottla.cli.user import app as user_app
 from ottla.core.errors import OttlaError, ProtocolError
 
 FAILED = 1
 USAGE = 2
+
+_PANELS = {
+    **dict.fromkeys(("topic", "group", "txn", "produce", "consume"), "Topics and records"),
+    **dict.fromkeys(("config", "quota", "user", "acl", "broker"), "Cluster administration"),
+    **dict.fromkeys(("reassign", "leader", "quorum", "upgrade", "certs"), "Cluster administration"),
+}
+"""The panel of each command in the help. The command's module has the same name. It has a group
+`app`, or a function with that name."""
 
 
 def main() -> None:
@@ -51,7 +45,7 @@ def main() -> None:
 def run(arguments: Sequence[str]) -> int:
     """Run one command and return its exit code."""
     try:
-        build_app()(args=list(arguments), prog_name="ottla")
+        build_app(only=arguments[0] if arguments else "")(args=list(arguments), prog_name="ottla")
     except SystemExit as ended:
         return ended.code if isinstance(ended.code, int) else FAILED
     except OttlaError as error:
@@ -70,8 +64,11 @@ def run(arguments: Sequence[str]) -> int:
     return 0
 
 
-def build_app() -> typer.Typer:
-    """Build the app with all commands. Those of other distributions are loaded only when needed."""
+def build_app(only: str = "") -> typer.Typer:
+    """Build the app with all commands. Those of other distributions are loaded only when needed.
+
+    If `only` names a built-in command, the modules of the other commands are not loaded.
+    """
     app = typer.Typer(
         name="ottla",
         cls=PluginGroup,
@@ -80,24 +77,18 @@ def build_app() -> typer.Typer:
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     app.callback()(_options)
-    from ottla.cli import local
+    if only not in _PANELS:
+        from ottla.cli import local
 
-    local.register(app)
-    app.add_typer(topic_app, name="topic", rich_help_panel="Topics and records")
-    app.add_typer(group_app, name="group", rich_help_panel="Topics and records")
-    app.add_typer(txn_app, name="txn", rich_help_panel="Topics and records")
-    app.command(rich_help_panel="Topics and records")(produce)
-    app.command(rich_help_panel="Topics and records")(consume)
-    app.add_typer(config_app, name="config", rich_help_panel="Cluster administration")
-    app.add_typer(quota_app, name="quota", rich_help_panel="Cluster administration")
-    app.add_typer(user_app, name="user", rich_help_panel="Cluster administration")
-    app.add_typer(acl_app, name="acl", rich_help_panel="Cluster administration")
-    app.add_typer(broker_app, name="broker", rich_help_panel="Cluster administration")
-    app.add_typer(reassign_app, name="reassign", rich_help_panel="Cluster administration")
-    app.add_typer(leader_app, name="leader", rich_help_panel="Cluster administration")
-    app.add_typer(quorum_app, name="quorum", rich_help_panel="Cluster administration")
-    app.add_typer(upgrade_app, name="upgrade", rich_help_panel="Cluster administration")
-    app.add_typer(certs_app, name="certs", rich_help_panel="Cluster administration")
+        local.register(app)
+        if only in (one.callback.__name__ for one in app.registered_commands if one.callback):
+            return app
+    for name in [only] if only in _PANELS else _PANELS:
+        module = import_module(f"ottla.cli.{name}")
+        if hasattr(module, "app"):
+            app.add_typer(module.app, name=name, rich_help_panel=_PANELS[name])
+        else:
+            app.command(rich_help_panel=_PANELS[name])(getattr(module, name))
     return app
 
 

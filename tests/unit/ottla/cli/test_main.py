@@ -111,3 +111,12 @@ def test_help_imports_neither_client_nor_tables() -> None:
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "[]\n"
+
+
+@pytest.mark.parametrize("command", ["up", "topic"])
+def test_a_command_does_not_load_the_others(command: str) -> None:
+    code = (
+        f"import sys, ottla.cli.main as main; assert main.run(['{command}', '--help']) == 0;"
+        "assert 'ottla.cli.acl' not in sys.modules"
+    )
+    subprocess.run([sys.executable, "-c", code], capture_output=True, check=True)
