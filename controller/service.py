@@ -48,6 +48,9 @@ logger = logging.getLogger(__name__)
 
 SessionContext: TypeAlias = grpc.aio.ServicerContext[pb.SessionRequest, pb.SessionResponse]
 
+ELECTION_WAIT_MS_MAX: Final = 400
+"""How long Locate waits during an election. The winner responds as soon as it is active, so a
+broker does not have to pause and ask again."""
 AHEAD_MS_MAX: Final = 10_000
 """How long a broker that is ahead of this controller waits until the controller has caught up."""
 
@@ -125,6 +128,11 @@ class ControllerService(control_pb2_grpc.ControlServicer):
     async def Locate(  # noqa: N802
         self, request: pb.LocateRequest, context: object
     ) -> pb.LocateResponse:
+        may_take_office = self.office.leader_id in (None, self._settings.node_id)
+        if may_take_office and self.office.controller_epoch is None:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(ELECTION_WAIT_MS_MAX / 1000):
+                    await self.office.changed.wait()
         controller_epoch = self.office.controller_epoch
         return pb.LocateResponse(
             node_id=self._settings.node_id,
