@@ -87,6 +87,7 @@ def build_parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--new-cluster-id", action="store_true", help="print a new cluster.id and end"
     )
+    parser.add_argument("--launcher", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--version", action="version", version=f"ottla-server {__version__}")
     return parser
 
@@ -98,14 +99,18 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """
     parser = build_parser()
     options = parser.parse_args(arguments)
+    # gRPC's core prints to standard error by itself; what matters of it comes as an exception.
+    os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+    if options.launcher:
+        from broker.launcher import fork_nodes
+
+        options = parser.parse_args(fork_nodes())
     if (options.add_user or options.password_file) and not (options.initialize or options.format):
         parser.error("--add-user and --password-file need --initialize or --format")
     if options.new_cluster_id:
         print(uuid_text(random_uuid(random.SystemRandom())))  # noqa: T201
         return
     signal.signal(signal.SIGTERM, _end_at_once)
-    # gRPC's core prints to standard error by itself; what matters of it comes as an exception.
-    os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     user = options.add_user or os.environ.get(_ADD_USER)
     password_file = options.password_file or os.environ.get(_PASSWORD_FILE)
     first_users = partial(_first_users, user, password_file) if user or password_file else None
@@ -275,9 +280,6 @@ def _run(
     exit_with_parent: bool,
     first_users: FirstUsers | None,
 ) -> None:
-    # gRPC's core prints every lost connection by itself; it reads this when it is imported.
-    os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
-
     import uvloop
 
     from broker.node import Node
@@ -293,8 +295,8 @@ def _run(
         if exit_with_parent:
             loop.add_reader(sys.stdin.fileno(), _on_parent_input, loop, stop)
         # What is alive now lives for ever: the collector need not look at it again.
-        gc.collect()
         gc.freeze()
+        gc.enable()  # the command imports without it
         await node.run(stop)
 
     os.umask(0o077)

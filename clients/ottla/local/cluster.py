@@ -36,6 +36,7 @@ from ottla.core.errors import ConfigError, OttlaError
 from ottla.local import tether
 from ottla.local.folder_lock import LOCK_FILE, private
 from ottla.local.folder_lock import locked as locked
+from ottla.local.launcher import shared_launcher
 from ottla.local.lock_holder import is_locked, lock_holder
 from ottla.local.plan import ADMINISTRATOR, ClusterPlan, NodePlan, to_toml
 from ottla.local.ports import port_is_free
@@ -61,6 +62,7 @@ STATE_FILE = "cluster.json"
 IGNORE_FILE = ".gitignore"
 STOP_SECONDS_MAX = 30.0
 _KILL_SECONDS_MAX = 10.0
+_POLL_SECONDS = 0.015
 _OUTPUT_LINES_SHOWN = 20
 # Name each file, since the folder of --data may also contain the user's own files.
 _IGNORED = "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n"
@@ -246,32 +248,29 @@ class LocalCluster:
         self._check_node_ports(node)
         if self.plan.secure:
             write_secure_files(self.directory, self.plan)
-        folder = self.folder(node_id)
-        folder.mkdir(mode=0o700, exist_ok=True)
-        settings_file = folder / "node.toml"
-        with open(settings_file, "w", encoding="utf-8", opener=private) as file:
-            file.write("# Written at every start from the plan of the cluster.\n")
-            file.write(to_toml(self.plan.node_settings(node, folder.resolve())))
-        arguments = ["--exit-with-parent"] if tied or tied_to is not None else []
-        if node_id not in self._initialised:
-            arguments.append("--initialize")
-            if self.plan.secure and node in self.plan.voters:
-                password_file = str((self.directory / PASSWORD_FILE).resolve())
-                arguments += ["--add-user", ADMINISTRATOR, "--password-file", password_file]
-        process = start_node(
-            node_id, settings_file.resolve(), folder.resolve() / "output.log", arguments, tied_to
-        )
-        self._processes[node_id] = process
+        prepared = self._prepare(node, tied=tied or tied_to is not None)
+        process = self._processes[node_id] = start_node(node_id, *prepared, tied_to)
         self.save()
         return process
 
     def start_all(self, *, tied: bool = False) -> None:
-        """Start every node that does not run."""
-        require_server()
+        """Start every node that does not run, through the launcher if there is one."""
+        stopped = [node for node in self.plan.nodes if self.process(node.node_id) is None]
+        if not stopped:
+            return
+        launcher = shared_launcher()
+        if launcher is None or not launcher.wait_ready():
+            launcher = None
+            require_server()
         self.check_ports_free()
-        for node in self.plan.nodes:
-            if self.process(node.node_id) is None:
-                self.start(node.node_id, tied=tied)
+        if self.plan.secure:
+            write_secure_files(self.directory, self.plan)
+        try:
+            for node in stopped:
+                start = start_node if launcher is None else launcher.start_node
+                self._processes[node.node_id] = start(node.node_id, *self._prepare(node, tied=tied))
+        finally:
+            self.save()
 
     def mark_initialised(self) -> None:
         """Record that every node has its data. If a folder is empty after that, its data is
@@ -297,7 +296,7 @@ class LocalCluster:
                     f"{self.why_not_ready()}"
                 )
             on_wait()
-            time.sleep(0.03)
+            time.sleep(_POLL_SECONDS)
         if len(self._initialised) < len(self.plan.nodes):
             self.mark_initialised()
 
@@ -403,6 +402,22 @@ class LocalCluster:
             if (self.directory / IGNORE_FILE).read_text("utf-8") in (_IGNORED, _IGNORED_BEFORE):
                 (self.directory / IGNORE_FILE).unlink()
 
+    def _prepare(self, node: NodePlan, *, tied: bool) -> tuple[Path, Path, list[str]]:
+        """Write a node's settings. Return their file, the file for output, and the arguments."""
+        folder = self.folder(node.node_id)
+        folder.mkdir(mode=0o700, exist_ok=True)
+        settings_file = folder / "node.toml"
+        with open(settings_file, "w", encoding="utf-8", opener=private) as file:
+            file.write("# Written at every start from the plan of the cluster.\n")
+            file.write(to_toml(self.plan.node_settings(node, folder.resolve())))
+        arguments = ["--exit-with-parent"] if tied else []
+        if node.node_id not in self._initialised:
+            arguments.append("--initialize")
+            if self.plan.secure and node in self.plan.voters:
+                password_file = str((self.directory / PASSWORD_FILE).resolve())
+                arguments += ["--add-user", ADMINISTRATOR, "--password-file", password_file]
+        return settings_file.resolve(), folder.resolve() / "output.log", arguments
+
     def _end(self, processes: Mapping[int, NodeProcess | None], timeout_seconds: float) -> bool:
         deadline = time.monotonic() + timeout_seconds
         clean = True
@@ -422,8 +437,7 @@ class LocalCluster:
         process = self._processes.pop(node_id)
         if not process.wait_ended(_KILL_SECONDS_MAX):
             raise OttlaError(f"node {node_id} (process {process.identity.pid}) does not end")
-        if process.child is not None and process.child.stdin is not None:
-            process.child.stdin.close()
+        process.close()
         self.save()
 
     def _inode(self) -> int | None:

@@ -113,6 +113,11 @@ class NodeProcess:
             time.sleep(_POLL_SECONDS)
         return True
 
+    def close(self) -> None:
+        """Release the descriptors of a process that has ended."""
+        if self.child is not None and self.child.stdin is not None:
+            self.child.stdin.close()
+
 
 def server_command() -> list[str]:
     """The command that starts a node. It is isolated, so that no code in the user's folder runs."""
@@ -141,7 +146,7 @@ def check_settings(settings_file: Path) -> str | None:
         capture_output=True,
         text=True,
         check=False,
-        env=_own_environment(),
+        env=node_environment(),
     )
     if checked.returncode == 0:
         return None
@@ -149,7 +154,7 @@ def check_settings(settings_file: Path) -> str | None:
     return last.removeprefix("error: ") or f"the server ended with {checked.returncode}"
 
 
-def _own_environment() -> dict[str, str]:
+def node_environment() -> dict[str, str]:
     """The environment without a node's settings, which would take precedence over its file."""
     return {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
 
@@ -176,7 +181,7 @@ def start_node(
             stdout=output,
             stderr=subprocess.STDOUT,
             start_new_session=True,
-            env=_own_environment(),
+            env=node_environment(),
             cwd=settings_file.parent,
         )
     started = process_started(child.pid)

@@ -1,0 +1,151 @@
+"""Starts nodes through a launcher: a process that imports the server once and forks each node.
+
+Importing is most of a node's start, and forked nodes share the imported code in memory. This
+process keeps its launcher, so the later clusters of a test run import nothing. The launcher ends
+with this process. Nodes do not depend on it.
+
+The launcher (broker/launcher.py) has a socket for packets as its standard input:
+
+    launcher → here   READY, once
+    here → launcher   for each node, JSON {"name", "folder", "arguments"} and three descriptors:
+                      the node's standard input, its output, and a socket for reports
+
+The launcher sends two reports, as decimal numbers: the node's process id, and later its exit code.
+
+Only Linux has a launcher. The system libraries of macOS do not work in a forked process.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import json
+import os
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from ottla.core.errors import OttlaError
+from ottla.local import processes
+from ottla.local.folder_lock import private
+from ottla.local.forked_node import REPORT_BYTES_MAX, ForkedNode
+
+READY: Final = b"ready"
+_RESPONSE_SECONDS_MAX: Final = 60.0
+
+_lock = threading.Lock()
+_launchers: list[Launcher] = []
+"""The last one is in use. The others end with their last node."""
+
+
+class Launcher:
+    """See the module. `inherited` is what the launcher passes on from this process to its nodes."""
+
+    def __init__(self, inherited: object) -> None:
+        self.inherited = inherited
+        self._requests, theirs = _socket_pair()
+        with theirs:
+            self.process = subprocess.Popen(
+                [*processes.server_command(), "--launcher"],
+                stdin=theirs.fileno(),
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+                env=processes.node_environment(),
+                cwd="/",
+            )
+
+    def wait_ready(self) -> bool:
+        """Wait until the server is imported. If that fails, return False: a node that starts
+        without the launcher then reports the reason."""
+        try:
+            return self._requests.recv(len(READY), socket.MSG_PEEK) == READY
+        except OSError:
+            return False
+
+    def start_node(
+        self, node_id: int, settings_file: Path, output_file: Path, arguments: Sequence[str]
+    ) -> ForkedNode:
+        """Like `processes.start_node`. OttlaError: the launcher cannot fork."""
+        request = {
+            "name": f"ottla-node-{node_id}",
+            "folder": str(settings_file.parent),
+            "arguments": ["--config", str(settings_file), *arguments],
+        }
+        with contextlib.ExitStack() as undo:
+            tie, standard_input = map(undo.enter_context, _socket_pair())
+            reports, reporter = map(undo.enter_context, _socket_pair())
+            try:
+                with standard_input, reporter, open(output_file, "wb", opener=private) as output:
+                    descriptors = [one.fileno() for one in (standard_input, output, reporter)]
+                    socket.send_fds(self._requests, [json.dumps(request).encode()], descriptors)
+                pid = reports.recv(REPORT_BYTES_MAX)
+            except OSError as error:
+                raise OttlaError(f"cannot start node {node_id}: {error}") from None
+            if not pid:
+                raise OttlaError(
+                    f"cannot start node {node_id}: no process was created; check the free memory "
+                    "and the limit on processes"
+                )
+            undo.pop_all()
+        return ForkedNode(node_id, int(pid), reports, tie)
+
+    def retire(self) -> None:
+        """Request no more nodes."""
+        self._requests.close()
+
+
+def shared_launcher() -> Launcher | None:
+    """The launcher of this process, which may still be importing. None: this system has none."""
+    if not sys.platform.startswith("linux"):
+        return None
+    try:
+        inherited = _inherited()
+    except OSError:  # a sandbox that hides parts of /proc
+        return None
+    with _lock:
+        if _launchers:
+            last = _launchers[-1]
+            if last.process.poll() is None and last.inherited == inherited:
+                return last
+            last.retire()
+        running = [one for one in _launchers if one.process.poll() is None]
+        _launchers[:] = [*running, Launcher(inherited)]
+        return _launchers[-1]
+
+
+def _inherited() -> object:
+    """What a child of this thread would inherit. If a test changes any of it, such as a variable
+    or its network namespace, its next nodes need a new launcher."""
+    environment = processes.node_environment()
+    environment.pop("PYTEST_CURRENT_TEST", None)  # differs in every test
+    own = Path("/proc/thread-self")
+    status = (own / "status").read_bytes().splitlines()
+    return (
+        processes.server_command(),
+        environment,
+        [link.readlink() for link in sorted((own / "ns").iterdir())],
+        [line for line in status if line.startswith((b"Uid", b"Gid", b"Groups", b"Cap", b"Cpus"))],
+        (own / "limits").read_bytes(),
+        (own / "cgroup").read_bytes(),
+        os.getpriority(os.PRIO_PROCESS, 0),
+    )
+
+
+def _socket_pair() -> tuple[socket.socket, socket.socket]:
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    ours.settimeout(_RESPONSE_SECONDS_MAX)
+    theirs.setblocking(True)
+    return ours, theirs
+
+
+@atexit.register
+def _end_launchers() -> None:
+    for launcher in _launchers:
+        launcher.retire()
+        launcher.process.kill()
+        launcher.process.wait()
