@@ -6,8 +6,11 @@ same names. A checkout has no such folder: there the packages lie at the top.
 
 from __future__ import annotations
 
+import gc
 import sys
 from pathlib import Path
+
+from ottla_server.deferred_methods import defer_dataclass_methods
 
 _ROOMS = Path(__file__).parent / "rooms"
 
@@ -20,6 +23,8 @@ def open_rooms() -> None:
 
 def main() -> None:
     """The command `ottla-server`."""
+    gc.disable()  # until the node serves: importing creates many objects, and little garbage
+    defer_dataclass_methods()
     open_rooms()
     from broker.main import main
 
