@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import confluent_kafka
@@ -17,6 +18,22 @@ from tests.support.shell import User, first_port
 def cluster():
     with Cluster(brokers=3, secure=True) as cluster:
         yield cluster
+
+
+def test_the_written_settings_serve_admin_client_producer_and_consumer(cluster: Cluster) -> None:
+    settings = json.loads((cluster.directory / "clients" / "python.json").read_text())
+    producer = confluent_kafka.Producer(settings)
+    producer.produce("quick", b"one")
+    assert producer.flush(30) == 0
+    assert "quick" in AdminClient(settings).list_topics(timeout=30).topics
+    consumer = confluent_kafka.Consumer(
+        {**settings, "group.id": "quick", "auto.offset.reset": "earliest"}
+    )
+    consumer.subscribe(["quick"])
+    message = consumer.poll(30)
+    consumer.close()
+    assert message is not None
+    assert message.value() == b"one"
 
 
 def test_the_administrator_can_do_everything(cluster: Cluster) -> None:

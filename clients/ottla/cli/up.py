@@ -19,6 +19,7 @@ from ottla.cli.folder import DEFAULT_DATA, DataOption
 from ottla.cli.status_view import console, print_json_line, spinner
 from ottla.cli.watch import watch_until_interrupted
 from ottla.core.errors import OttlaError
+from ottla.local import failover_settings
 
 if TYPE_CHECKING:
     from ottla.client.security import Security
@@ -79,6 +80,10 @@ def up(
 
       ottla up --brokers 1 --port 19092 --data /tmp/one
     """
+    from ottla.local.launcher import shared_launcher
+
+    shared_launcher()  # it imports the server while this process imports the client
+
     from ottla.local import tether
     from ottla.local.cluster import locked
     from ottla.local.first_start import left_as_found, missing_folders
@@ -239,6 +244,14 @@ def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
     http = [cluster.plan.http_address(node.node_id) for node in cluster.plan.nodes]
     if metrics := [f"http://{address}/metrics" for address in http if address]:
         out.print(f"  metrics            {metrics[0]}" + (" …" if metrics[1:] else ""))
+    out.print("Client settings for quick failover:")
+    for client, settings in (
+        ("Java", failover_settings.JAVA),
+        ("librdkafka", failover_settings.LIBRDKAFKA),
+        ("kafka-python and aiokafka producers", failover_settings.PYTHON_PRODUCERS),
+    ):
+        pairs = " ".join(f"{name}={value}" for name, value in settings.items())
+        out.print(f"  {client:<17}  {pairs}", soft_wrap=True)
     if detach:
         command = _own_command()
         out.print("Next:")

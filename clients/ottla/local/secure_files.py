@@ -7,6 +7,9 @@
     clients/application.yml  for Spring Boot
     clients/python.json      for confluent-kafka
     clients/librdkafka.conf  for kcat and other programs with librdkafka
+    clients/admin.properties, admin.json
+                             as java.properties and python.json, but without the short time-outs of
+                             failover_settings.py, for administration that takes long
 
 Only the owner can read them. Client settings contain the password, and are written anew at every
 start, since the ports may have changed.
@@ -17,11 +20,12 @@ from __future__ import annotations
 import json
 import secrets
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from ottla.local import failover_settings
 from ottla.local.folder_lock import private
 from ottla.local.plan import ADMINISTRATOR, CERTIFICATES, ClusterPlan
 
@@ -46,8 +50,8 @@ def write_secure_files(directory: Path, plan: ClusterPlan) -> None:
     _write_certificates(directory / CERTIFICATES, plan)
     password = administrator_password(directory)
     authority = str((directory / CERTIFICATES / "ca.pem").absolute())
-    for name, text in _CLIENT_FILES.items():
-        _write(directory / CLIENTS / name, text(plan.bootstrap, password, authority))
+    for name, text in _client_files(plan.bootstrap, password, authority).items():
+        _write(directory / CLIENTS / name, text)
     _write(
         directory / CLIENT_FILE,
         "# Written at every start. 'ottla' reads it for the cluster in this folder.\n"
@@ -123,6 +127,20 @@ def _write_certificates(folder: Path, plan: ClusterPlan) -> None:
     )
 
 
+def _client_files(bootstrap: str, password: str, authority: str) -> dict[str, str]:
+    """The content of each file with client settings, by its name."""
+    java = _java_settings(bootstrap, password, authority)
+    librdkafka = librdkafka_settings(bootstrap, password, authority)
+    return {
+        "java.properties": _java_properties(java | failover_settings.JAVA),
+        "application.yml": _spring_settings(java),
+        "python.json": json.dumps(librdkafka | failover_settings.LIBRDKAFKA, indent=2) + "\n",
+        "librdkafka.conf": _lines(librdkafka | failover_settings.LIBRDKAFKA),
+        "admin.properties": _java_properties(java),
+        "admin.json": json.dumps(librdkafka, indent=2) + "\n",
+    }
+
+
 def _java_settings(bootstrap: str, password: str, authority: str) -> dict[str, str]:
     return {
         "bootstrap.servers": bootstrap,
@@ -135,24 +153,31 @@ def _java_settings(bootstrap: str, password: str, authority: str) -> dict[str, s
     }
 
 
-def _java_properties(bootstrap: str, password: str, authority: str) -> str:
+def _java_properties(settings: Mapping[str, str]) -> str:
     """Java reads these files in Latin-1, and a backslash begins an escape."""
-    text = _lines(_java_settings(bootstrap, password, authority)).replace("\\", "\\\\")
+    text = _lines(settings).replace("\\", "\\\\")
     utf_16 = text.encode("utf-16-be")
     units = (int.from_bytes(utf_16[at : at + 2]) for at in range(0, len(utf_16), 2))
     return "".join(chr(unit) if unit < 0x80 else f"\\u{unit:04x}" for unit in units)
 
 
-def _spring_settings(bootstrap: str, password: str, authority: str) -> str:
-    settings = _java_settings(bootstrap, password, authority)
-    del settings["bootstrap.servers"]
-    properties = "".join(f"      {name}: {json.dumps(value)}\n" for name, value in settings.items())
+def _spring_settings(java: Mapping[str, str]) -> str:
+    shared = dict(java)
+    bootstrap = shared.pop("bootstrap.servers")
+    failover = _spring_properties(failover_settings.JAVA, "      ")
     return (
         "spring:\n"
         "  kafka:\n"
         f"    bootstrap-servers: {json.dumps(bootstrap)}\n"
-        f"    properties:\n{properties}"
+        f"{_spring_properties(shared, '    ')}"
+        f"    producer:\n{failover}"
+        f"    consumer:\n{failover}"
     )
+
+
+def _spring_properties(settings: Mapping[str, str], indent: str) -> str:
+    lines = (f"{indent}  {name}: {json.dumps(value)}\n" for name, value in settings.items())
+    return f"{indent}properties:\n{''.join(lines)}"
 
 
 def _lines(settings: Mapping[str, str]) -> str:
@@ -165,12 +190,3 @@ def _write(path: Path, text: str) -> None:
     with open(new, "w", encoding="utf-8", opener=private) as file:
         file.write(text)
     new.replace(path)
-
-
-_CLIENT_FILES: Final[Mapping[str, Callable[[str, str, str], str]]] = {
-    "java.properties": _java_properties,
-    "application.yml": _spring_settings,
-    "python.json": lambda *values: json.dumps(librdkafka_settings(*values), indent=2) + "\n",
-    "librdkafka.conf": lambda *values: _lines(librdkafka_settings(*values)),
-}
-"""The content of each file, from the bootstrap addresses, the password and the authority."""

@@ -95,7 +95,7 @@ class Cluster:
         if not self._cluster.plan.secure:
             return {"bootstrap.servers": self.bootstrap}
         settings: dict[str, str] = json.loads(
-            (self.directory / CLIENTS / "python.json").read_text("utf-8")
+            (self.directory / CLIENTS / "admin.json").read_text("utf-8")
         )
         return settings
 

@@ -42,12 +42,31 @@ def test_all_files_name_the_same_password(folder: Path) -> None:
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
 
 
+def test_only_the_settings_for_administration_keep_long_time_outs(folder: Path) -> None:
+    text = {file.name: file.read_text("utf-8") for file in (folder / "clients").iterdir()}
+    assert "\nrequest.timeout.ms=3000\n" in text["java.properties"]
+    assert "\nsocket.timeout.ms=3000\n" in text["librdkafka.conf"]
+    assert json.loads(text["python.json"])["socket.timeout.ms"] == "3000"
+    spring = yaml.safe_load(text["application.yml"])["spring"]["kafka"]
+    for client in ("producer", "consumer"):
+        assert spring[client]["properties"]["request.timeout.ms"] == "3000"
+    assert "request.timeout.ms" not in spring["properties"]
+    assert "timeout.ms" not in text["admin.properties"] + text["admin.json"]
+
+
 def test_a_later_start_keeps_the_password_and_adds_new_nodes(folder: Path) -> None:
     before = {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
     write_secure_files(folder, ClusterPlan(PLAN.cluster_id, plan_ports(4, 9092), secure=True))
     after = {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
     assert {file.name for file in after.keys() - before.keys()} == {"node-4.key", "node-4.pem"}
     changed = {file.name for file in before if before[file] != after[file]}
-    assert changed == {"application.yml", "java.properties", "librdkafka.conf", "python.json"}
+    assert changed == {
+        "application.yml",
+        "java.properties",
+        "librdkafka.conf",
+        "python.json",
+        "admin.json",
+        "admin.properties",
+    }
     remove_secure_files(folder)
     assert not any(folder.iterdir())
