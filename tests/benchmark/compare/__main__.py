@@ -2,7 +2,7 @@
 
 A round starts each system once and takes every measure from it; the order changes from round to
 round. The results go to a JSON file, into which families that are measured alone are merged, and
-from it to RESULTS.md.
+from it to RESULTS.md. With --peer, another server takes Kafka's place (docs/comparing.md).
 """
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ from __future__ import annotations
 import argparse
 import itertools
 import math
+import os
+import signal
 import tempfile
 import time
 import traceback
@@ -25,6 +27,7 @@ from tests.benchmark.compare import (
     produce,
     rebalances,
     starts,
+    sustained,
     tls,
     topics,
     unclean_stop,
@@ -32,15 +35,16 @@ from tests.benchmark.compare import (
 from tests.benchmark.compare.conditions import conditions
 from tests.benchmark.compare.kafka_system import KafkaSystem
 from tests.benchmark.compare.ottla_system import OttlaSystem
+from tests.benchmark.compare.peer_system import Peer, PeerSystem
 from tests.benchmark.compare.render import summary, write
-from tests.benchmark.compare.samples import KAFKA, OTTLA, Results, load, save
+from tests.benchmark.compare.samples import KAFKA, OTTLA, PEER, Results, load, save
 from tests.benchmark.compare.session import Session
 from tests.benchmark.compare.system import System
 
 FOLDER = Path(__file__).parents[1]
 """Where RESULTS.md is."""
 Family = Callable[[Session], None]
-START = "start"
+START, SUSTAINED = "start", "sustained"
 FAMILIES: dict[str, Family] = {
     START: starts.run,
     "produce": produce.run,
@@ -60,6 +64,7 @@ AIMS: dict[str, Family] = {
     "produce": lambda session: produce.run(session, aims_only=True),
     "consume": consume.run,
     "latency": lambda session: latency.run(session, aims_only=True),
+    "connections": lambda session: connections.run(session, aims_only=True),
     "fail-over": fail_over.run,
 }
 
@@ -130,53 +135,107 @@ class Comparison:
             self._save(self.results)
 
 
-def main() -> None:
+def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", default="", help=f"of {', '.join(FAMILIES)}")
+    parser.add_argument("--only", default="", help=f"of {', '.join(FAMILIES)}; or {SUSTAINED}")
     parser.add_argument("--aims", action="store_true", help="only what there are aims for")
-    parser.add_argument("--systems", default=f"{OTTLA},{KAFKA}", help="or one of them")
-    parser.add_argument("--rounds", type=int, default=2)
+    parser.add_argument("--systems", help=f"only one of {OTTLA}, {KAFKA}, {PEER}")
+    parser.add_argument("--rounds", type=int, help=f"2, or 1 of {SUSTAINED}")
     parser.add_argument("--minutes", type=float, default=math.inf, help="nothing begins after them")
     parser.add_argument("--short", action="store_true", help="a tenth of the data")
     parser.add_argument("--render", action="store_true", help="RESULTS.md also after a part")
-    parser.add_argument("--results", type=Path, default=Path(".bench-compare/results.json"))
-    options = parser.parse_args()
+    parser.add_argument("--results", type=Path, help="the JSON file; by default in .bench-compare/")
+    parser.add_argument(
+        "--sustained-minutes", type=float, default=sustained.MINUTES, help="for each system"
+    )
+    for flag, meaning in (
+        ("peer", "a command that starts another server; once for each node if it contains {node}"),
+        ("peer-addresses", "host:port,… of its brokers"),
+        ("peer-pids", "a command that prints the process ids of its nodes"),
+        ("peer-stop", "a command that stops it"),
+    ):
+        variable = flag.upper().replace("-", "_")
+        parser.add_argument(
+            f"--{flag}", default=os.environ.get(variable, ""), help=f"{meaning} (${variable})"
+        )
+    return parser
+
+
+def _chosen(options: argparse.Namespace, peer: Peer | None) -> dict[str, Family]:
+    """The families to measure. ValueError: the options do not fit together."""
+    if options.only == SUSTAINED:
+        if options.sustained_minutes <= 0:
+            raise ValueError("--sustained-minutes must be above 0")
+        return {SUSTAINED: lambda session: sustained.run(session, options.sustained_minutes)}
     families = AIMS if options.aims else FAMILIES
-    names = options.only.split(",") if options.only else [*families]
-    if unknown := set(names) - set(families):
-        parser.error(f"there is no {', '.join(sorted(unknown))}")
-    chosen = {name: run for name, run in families.items() if name in names}
-    made_under = conditions(options.rounds, is_short=options.short)
-    before = load(options.results)
+    unsupported = peer.unsupported if peer else set()
+    names = set(options.only.split(",")) if options.only else set(families) - unsupported
+    if SUSTAINED in names:
+        raise ValueError(f"{SUSTAINED} changes a setting of the nodes; measure it alone")
+    if unknown := names - set(families):
+        raise ValueError(f"there is no {', '.join(sorted(unknown))}")
+    if refused := names & unsupported:
+        raise ValueError(f"{min(refused)} cannot be measured of this peer; see docs/comparing.md")
+    return {name: run for name, run in families.items() if name in names}
+
+
+def main() -> None:
+    parser = _parser()
+    options = parser.parse_args()
+    peer = None
+    try:
+        if options.peer:
+            peer = Peer(options.peer, options.peer_addresses, options.peer_pids, options.peer_stop)
+        chosen = _chosen(options, peer)
+    except ValueError as error:
+        parser.error(str(error))
+    other = PEER if peer else KAFKA
+    systems = options.systems.split(",") if options.systems else [OTTLA, other]
+    if set(systems) - {OTTLA, other}:
+        parser.error(f"the systems of this run are {OTTLA} and {other}")
+    rounds = options.rounds
+    if rounds is None:
+        rounds = 1 if SUSTAINED in chosen else 2
+    file = options.results or Path(".bench-compare", PEER if peer else "", "results.json")
+    before = load(file)
+    if any(sample.system not in (OTTLA, other) for sample in before.samples):
+        parser.error(f"{file} has results of {before.other}; name another file with --results")
+    made_under = conditions(rounds, is_short=options.short)
+    if peer:
+        made_under[PEER] = f"`{peer.start}`"
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the systems are closed
 
     def keep(newer: Results) -> None:
         newer.conditions = dict.fromkeys(chosen, made_under)
         results = Results.from_json(before.to_json())
         results.replace_families(newer, chosen)
-        save(results, options.results)
+        save(results, file)
 
     with tempfile.TemporaryDirectory(prefix="ottla-compare-") as folder:
         numbers = itertools.count(1)
 
         def make(name: str) -> System:
+            own = Path(folder) / f"{name}-{next(numbers)}"
+            if peer and name == PEER:
+                return PeerSystem(own, peer)
             kind = OttlaSystem if name == OTTLA else KafkaSystem
-            return kind(Path(folder) / f"{name}-{next(numbers)}")
+            return kind(own, sustained.NODE_SETTINGS if SUSTAINED in chosen else None)
 
         comparison = Comparison(
             make,
             chosen,
-            options.systems.split(","),
+            systems,
             keep,
             is_short=options.short,
             minutes=options.minutes,
         )
-        for number in range(1, options.rounds + 1):
+        for number in range(1, rounds + 1):
             comparison.round(number)
-    for line in summary(load(options.results), chosen):
+    for line in summary(load(file), chosen):
         print(line)
-    print(f"results: {options.results}")
-    if options.render or not (options.only or options.aims or options.short):
-        print(f"table: {write(load(options.results), FOLDER)}")
+    print(f"results: {file}")
+    if peer or options.render or not (options.only or options.aims or options.short):
+        print(f"table: {write(load(file), file.parent if peer else FOLDER)}")
 
 
 if __name__ == "__main__":

@@ -18,15 +18,21 @@ _ROOT = Path(__file__).parents[3]
 
 def conditions(rounds: int, *, is_short: bool) -> dict[str, str]:
     return {
-        "date": datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
-        "commit": _commit(),
+        **circumstances(),
         "rounds": f"{rounds}{', short' if is_short else ''}",
-        "load before": f"{os.getloadavg()[0]:.1f}",
-        "machine": f"{_processor()}, {os.cpu_count()} cores, {_memory_gib()} GiB, "
-        f"{platform.system()} {platform.release()}",
         "Apache Kafka": f"{_kafka_version()}, {_java_version()}, {' '.join(HEAP)}",
         "Python": platform.python_version(),
         "librdkafka": confluent_kafka.libversion()[0],
+    }
+
+
+def circumstances() -> dict[str, str]:
+    return {
+        "date": datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
+        "commit": _commit(),
+        "load before": f"{os.getloadavg()[0]:.1f}",
+        "machine": f"{_processor()}, {os.cpu_count()} cores, {_memory_gib()} GiB, "
+        f"{platform.system()} {platform.release()}",
     }
 
 

@@ -57,7 +57,8 @@ def class_path() -> str:
 class KafkaSystem(System):
     name = "kafka"
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, more_settings: dict[str, int] | None = None) -> None:
+        self._settings = SETTINGS | (more_settings or {})
         self._folder = folder
         ports = iter(free_ports(3 * len(NODES)))
         self._client = {node_id: next(ports) for node_id in NODES}
@@ -134,7 +135,7 @@ class KafkaSystem(System):
             "controller.listener.names": "CONTROLLER",
             "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL",
             "log.dirs": folder / "data",
-            **SETTINGS,
+            **self._settings,
         }
         file = folder / "server.properties"
         file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()), "utf-8")

@@ -19,7 +19,7 @@ TLS_PORT_DISTANCE = 500
 class OttlaSystem(System):
     name = "ottla"
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, more_settings: dict[str, int] | None = None) -> None:
         self._folder = folder
         port = int(first_port(len(NODES))) // 10 * 10  # a setting can name it with {node.id}
         tls_port = port + TLS_PORT_DISTANCE
@@ -28,11 +28,12 @@ class OttlaSystem(System):
         signed = Authority(certificates).sign("node", "IP:127.0.0.1")
         self.authority = signed.authority
         self._tls_ports = [tls_port + node_id for node_id in NODES]
-        settings = {
+        settings: dict[str, str | int] = {
             "listeners": f"PLAINTEXT://127.0.0.1:{port // 10}{{node.id}},"
             f"SSL://127.0.0.1:{tls_port // 10}{{node.id}}",
             "ssl.certificate.location": str(signed.certificate),
             "ssl.key.location": str(signed.key),
+            **(more_settings or {}),
         }
         plan = ClusterPlan(
             uuid_text(random_uuid(random.Random())), plan_ports(len(NODES), port + 1), settings

@@ -12,10 +12,9 @@ from matplotlib.figure import Figure
 from tests.benchmark.compare import statistics
 from tests.benchmark.compare.latency import DEFAULT_LINGER_MS, POINTS
 from tests.benchmark.compare.produce import AIMS, MATRIX
-from tests.benchmark.compare.samples import KAFKA, OTTLA, Results
+from tests.benchmark.compare.samples import KAFKA, NAMES, OTTLA, PEER, Results
 
-_COLOURS = {OTTLA: "#1b6e8c", KAFKA: "#c2703d"}
-_NAMES = {OTTLA: "Ottla", KAFKA: "Apache Kafka"}
+_COLOURS = {OTTLA: "#1b6e8c", KAFKA: "#c2703d", PEER: "#6b5b95"}
 _QUANTILES = ("p50", "p99", "p99.9")
 
 
@@ -49,7 +48,7 @@ def _aims(results: Results) -> Figure | None:
         if measure.lower_is_better:
             by = [1 / value for value in reversed(by)]
         lines.append((measure.title, by))
-    if not lines:
+    if not lines or results.other != KAFKA:
         return None
     figure = Figure(figsize=(8, 0.35 * len(lines) + 1))
     axes = figure.subplots()
@@ -77,12 +76,12 @@ def _produce(results: Results) -> Figure | None:
 
 
 def _pairs(axes: Axes, results: Results, lines: list[tuple[str, str]]) -> None:
-    for shift, system in ((0.2, OTTLA), (-0.2, KAFKA)):
+    for shift, system in ((0.2, OTTLA), (-0.2, results.other)):
         for index, (_, key) in enumerate(reversed(lines)):
             found = statistics.values(results.samples, key, system)
             if found is None:
                 continue
-            label = _NAMES[system] if index == 0 else None
+            label = NAMES[system] if index == 0 else None
             axes.barh(index + shift, found.median, 0.38, color=_COLOURS[system], label=label)
             axes.plot([found.low, found.high], [index + shift] * 2, color="black", linewidth=0.8)
     axes.set_yticks(range(len(lines)), [title for title, _ in reversed(lines)])
@@ -97,14 +96,14 @@ def _latency(results: Results) -> Figure | None:
     figure = Figure(figsize=(8, 3))
     every_axes = figure.subplots(1, len(rates), sharey=True, squeeze=False)[0]
     for axes, rate in zip(every_axes, rates, strict=True):
-        for system in (OTTLA, KAFKA):
+        for system in (OTTLA, results.other):
             keys = [f"latency/{rate}/{DEFAULT_LINGER_MS:g}/{name}" for name in _QUANTILES]
             found = [statistics.values(results.samples, key, system) for key in keys]
             known = [(index, one) for index, one in enumerate(found) if one is not None]
             places = [index for index, _ in known]
             axes.plot(
                 places, [one.median for _, one in known], "o-",
-                color=_COLOURS[system], label=_NAMES[system],
+                color=_COLOURS[system], label=NAMES[system],
             )  # fmt: skip
             axes.fill_between(
                 places, [one.low for _, one in known], [one.high for _, one in known],

@@ -61,13 +61,20 @@ class Point:
             and (self.compression == "none")
         )
 
+    @property
+    def aims(self) -> tuple[float | None, float | None]:
+        """For the ratios of the throughput and of the CPU time."""
+        if not self.is_aim:
+            return None, None
+        return (2.0, 0.4) if self.client == "librdkafka" else (1.0, None)
+
     def measure(self) -> Measure:
-        return Measure(self.key, self.title, "MB/s", False, 1.0 if self.is_aim else None)
+        return Measure(self.key, self.title, "MB/s", False, self.aims[0])
 
     def run(self, session: Session, count: int) -> float:
         """MB/s of `count` messages; noted, with the CPU that they took."""
         topic = session.new_topic(replication_factor=self.replicas)
-        with session.cpu_per_gb(self.title, self.key, count * self.size):
+        with session.cpu_per_gb(self.title, self.key, count * self.size, self.aims[1]):
             rate = self.produce(session, topic, count)
             # What acks=1 leaves to the followers belongs to this point and not to the next.
             acknowledged_everywhere(session.bootstrap, topic, PARTITIONS)

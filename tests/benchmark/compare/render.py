@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.benchmark.compare import statistics
 from tests.benchmark.compare.kafka_system import HEAP, JVM, SETTINGS
-from tests.benchmark.compare.samples import KAFKA, OTTLA, Measure, Results
+from tests.benchmark.compare.samples import KAFKA, NAMES, OTTLA, Measure, Results
 from tests.benchmark.compare.statistics import Spread
 
 FAMILY_TITLES = {
@@ -26,30 +26,32 @@ FAMILY_TITLES = {
     "unclean-stop": "Restart after an unclean stop",
     "tls": "TLS",
     "topics": "Many topics",
+    "sustained": "Sustained load, 1 KB, acks=all, RF 3",
 }
 FINDINGS = "FINDINGS.md"
 """Beside RESULTS.md, written by hand: what explains the figures, and each aim that is missed."""
 
 
 def markdown(results: Results, plots: Iterable[str], findings: str) -> str:
+    other = NAMES[results.other]
     parts = [
-        "# Ottla and Apache Kafka side by side\n",
+        f"# Ottla and {other} side by side\n",
         "`make bench-compare` writes this page; do not edit it. Each figure is the median of all "
         "rounds, with the lowest and the highest in brackets. A ratio is Ottla's figure divided by "
-        "Apache Kafka's in the same round, and is **bold** where Ottla is better.\n",
+        f"{other}'s in the same round, and is **bold** where Ottla is better.\n",
         _conditions(results),
-        "## The aims\n",
-        _aims(results),
+        f"## The aims\n\n{_aims(results)}" if results.other == KAFKA else "",
         findings,
         *[f"![{name}](plots/{name}.svg)\n" for name in plots],
     ]
     for family, title in FAMILY_TITLES.items():
         measures = [m for m in results.measures.values() if m.family == family]
         if measures:
-            parts += [f"## {title}\n", _table(results, measures)]
+            parts += [f"## {title}\n", _family_table(results, measures)]
     if results.failures:
         parts += ["## Not measured\n", *[f"- {failure}" for failure in results.failures], ""]
-    parts += ["## How it is measured\n", _method()]
+    if results.other == KAFKA:
+        parts += ["## How it is measured\n", _method()]
     return "\n".join(part for part in parts if part)
 
 
@@ -66,25 +68,30 @@ def _conditions(results: Results) -> str:
 
 
 def _aims(results: Results) -> str:
-    rows = [["measure", "aim", "ratio", "met"]]
+    """An aim with a unit is for Ottla's own figure, any other for the ratio."""
+    rows = [["measure", "aim", "ratio or figure", "met"]]
     for measure in results.measures.values():
         found = statistics.ratio(results.samples, measure.key)
-        if measure.aim is None or found is None:
-            continue
-        met = "yes" if statistics.aim_is_met(measure, found) else "no"
-        rows.append([measure.title, _aim(measure), _spread(found), met])
-    return _rows(rows)
+        if measure.aim is not None and found is not None:
+            met = "yes" if statistics.aim_is_met(measure, found) else "no"
+            rows.append([measure.title, _aim(measure), _spread(found), met])
+        ours = statistics.values(results.samples, measure.key, OTTLA)
+        if measure.limit is not None and ours is not None:
+            met = "yes" if ours.median <= measure.limit else "no"
+            limit = f"≤ {measure.limit:.3g} {measure.unit}"
+            rows.append([measure.title, limit, f"{_spread(ours)} {measure.unit}", met])
+    return table(rows)
 
 
 def _aim(measure: Measure) -> str:
     return f"{'≤' if measure.lower_is_better else '≥'} {measure.aim:g}"
 
 
-def _table(results: Results, measures: list[Measure]) -> str:
-    rows = [["measure", "unit", "Ottla", "Apache Kafka", "ratio"]]
+def _family_table(results: Results, measures: list[Measure]) -> str:
+    rows = [["measure", "unit", "Ottla", NAMES[results.other], "ratio"]]
     for measure in measures:
         ours = statistics.values(results.samples, measure.key, OTTLA)
-        theirs = statistics.values(results.samples, measure.key, KAFKA)
+        theirs = statistics.values(results.samples, measure.key, results.other)
         rows.append(
             [
                 measure.title,
@@ -94,7 +101,7 @@ def _table(results: Results, measures: list[Measure]) -> str:
                 _ratio(results, measure),
             ]
         )
-    return _rows(rows)
+    return table(rows)
 
 
 def _ratio(results: Results, measure: Measure) -> str:
@@ -120,7 +127,7 @@ def figure(value: float) -> str:
     return f"{value:#.3g}".rstrip(".")
 
 
-def _rows(rows: list[list[str]]) -> str:
+def table(rows: list[list[str]]) -> str:
     head, *body = (f"| {' | '.join(row)} |" for row in rows)
     return "\n".join([head, "|" + "---|" * len(rows[0]), *body]) + "\n"
 
@@ -169,6 +176,8 @@ bin/kafka-server-start.sh:
   time until all replicas have all records.
 - A failover ends when every partition of a topic has an acknowledged record that was sent after the
   kill. Kafka's controller notices a dead broker after `broker.session.timeout.ms` (9 s by default).
+- [docs/comparing.md](../../docs/comparing.md) describes the idle and slow connections, and the
+  sustained load.
 """
 
 
@@ -180,17 +189,18 @@ def summary(results: Results, families: Iterable[str]) -> list[str]:
     lines = []
     for measure in measures:
         found = statistics.ratio(results.samples, measure.key)
-        aim = "" if measure.aim is None else f"  aim {_aim(measure)}"
+        aim = "" if measure.aim is None or results.other != KAFKA else f"  aim {_aim(measure)}"
         ours, theirs = (
             _spread(spread) if spread else "–"
             for spread in (
-                statistics.values(results.samples, measure.key, system) for system in (OTTLA, KAFKA)
+                statistics.values(results.samples, measure.key, system)
+                for system in (OTTLA, results.other)
             )
         )
         ratio = _spread(found) if found else "–"
         lines.append(
-            f"{measure.title:{width}}  Ottla {ours}  Kafka {theirs} {measure.unit}  "
-            f"ratio {ratio}{aim}"
+            f"{measure.title:{width}}  Ottla {ours}  {results.other.title()} {theirs} "
+            f"{measure.unit}  ratio {ratio}{aim}"
         )
     return lines + results.failures
 

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-OTTLA, KAFKA = "ottla", "kafka"
+OTTLA, KAFKA, PEER = "ottla", "kafka", "peer"
+NAMES = {OTTLA: "Ottla", KAFKA: "Apache Kafka", PEER: "Peer"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +26,8 @@ class Measure:
     unit: str
     lower_is_better: bool
     aim: float | None = None
+    limit: float | None = None
+    """An aim for Ottla's own figure, in `unit`: its upper bound, inclusive."""
 
     @property
     def family(self) -> str:
@@ -48,6 +51,11 @@ class Results:
     conditions: dict[str, dict[str, str]] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
     """Sentences: what could not be measured in which round."""
+
+    @property
+    def other(self) -> str:
+        """The system beside Ottla. One file has the results of only one."""
+        return next((s.system for s in self.samples if s.system != OTTLA), KAFKA)
 
     def note(self, measure: Measure, system: str, round_number: int, value: float) -> None:
         self.measures[measure.key] = measure

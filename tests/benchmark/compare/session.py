@@ -39,21 +39,30 @@ class Session:
         """Of messages: a tenth in the short form."""
         return max(1, count // 10) if self.is_short else count
 
-    def new_topic(self, partitions: int = PARTITIONS, replication_factor: int = 3) -> str:
+    def new_topic(
+        self,
+        partitions: int = PARTITIONS,
+        replication_factor: int = 3,
+        settings: dict[str, str] | None = None,
+    ) -> str:
         """A topic of its own name with a leader of every partition and all replicas in sync."""
         name = f"compare-{next(_TOPICS)}"
-        create_topics(self.bootstrap, [NewTopic(name, partitions, replication_factor)])
+        create_topics(
+            self.bootstrap, [NewTopic(name, partitions, replication_factor, config=settings or {})]
+        )
         self.system.leaders(name)
         self.system.wait_in_sync(name)
         return name
 
     @contextlib.contextmanager
-    def cpu_per_gb(self, title: str, key: str, payload: int) -> Iterator[None]:
+    def cpu_per_gb(
+        self, title: str, key: str, payload: int, aim: float | None = None
+    ) -> Iterator[None]:
         """Notes the CPU seconds of all nodes for `payload` bytes that the block moves."""
         before = self.system.cpu_seconds()
         yield
         used = self.system.cpu_seconds() - before
-        measure = Measure(f"{key}/cpu", f"CPU of the nodes, {title}", "s/GB", lower_is_better=True)
+        measure = Measure(f"{key}/cpu", f"CPU of the nodes, {title}", "s/GB", True, aim)
         self.note(measure, used / (payload / GB))
 
 

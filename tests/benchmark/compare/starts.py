@@ -16,13 +16,21 @@ START = Measure(
     "start of three nodes → first acknowledged records (RF 3, acks=all)",
     "s",
     lower_is_better=True,
-    aim=0.25,
+    aim=0.1,
+    limit=0.6,
 )
 START_CPU = Measure("start/cpu", "CPU of the nodes during this start", "s", lower_is_better=True)
-IDLE = Measure("start/idle-memory", "idle memory of a node", "MiB", lower_is_better=True, aim=0.2)
+IDLE = Measure(
+    "start/idle-memory",
+    "idle memory of a node",
+    "MiB",
+    lower_is_better=True,
+    aim=0.2,
+    limit=40e6 / 2**20,
+)
 IDLE_CPU = Measure("start/idle-cpu", "CPU of three idle nodes", "s/s", lower_is_better=True)
 _IDLE_SECONDS = 4.0
-_SECONDS_MAX = 120.0
+_SECONDS_MAX = 240.0
 
 
 def wait_first_acknowledged(system: System, topic: str) -> None:
@@ -32,6 +40,9 @@ def wait_first_acknowledged(system: System, topic: str) -> None:
         try:
             create_topics(system.bootstrap, [NewTopic(topic, PARTITIONS, 3)])
             break
+        except TimeoutError:
+            if time.monotonic() > deadline:
+                raise
         except confluent_kafka.KafkaException as error:
             # Nobody listens yet, or not all brokers are members.
             if time.monotonic() > deadline:

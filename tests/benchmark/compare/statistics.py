@@ -1,4 +1,4 @@
-"""Ratios of Ottla to Apache Kafka, with their spread.
+"""Ratios of Ottla to the other system, with their spread.
 
 Systems are compared within a round, where the machine was in one state: a round's ratio is that of
 the two medians of its samples. The ratio of a measure is the median of its rounds' ratios, and its
@@ -11,7 +11,7 @@ import statistics
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from tests.benchmark.compare.samples import KAFKA, OTTLA, Measure, Sample
+from tests.benchmark.compare.samples import OTTLA, Measure, Sample
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,14 +28,14 @@ class Spread:
 
 
 def ratio_by_round(samples: Iterable[Sample], measure: str) -> dict[int, float]:
-    """Ottla to Kafka in each round in which both were measured; Kafka's zero has no ratio."""
-    values: dict[tuple[int, str], list[float]] = {}
+    """Ottla to the other in each round that measured both; the other's zero has no ratio."""
+    values: dict[tuple[int, bool], list[float]] = {}
     for sample in samples:
         if sample.measure == measure:
-            values.setdefault((sample.round, sample.system), []).append(sample.value)
+            values.setdefault((sample.round, sample.system == OTTLA), []).append(sample.value)
     found = {}
     for number in sorted({number for number, _ in values}):
-        ours, theirs = values.get((number, OTTLA)), values.get((number, KAFKA))
+        ours, theirs = values.get((number, True)), values.get((number, False))
         if ours and theirs and statistics.median(theirs) > 0:
             found[number] = statistics.median(ours) / statistics.median(theirs)
     return found

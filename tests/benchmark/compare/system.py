@@ -74,11 +74,15 @@ class System(ABC):
         for node_id in NODES:
             self.spawn(node_id)
 
+    def pids(self) -> list[int]:
+        """The processes whose CPU time and memory count, together with their children's."""
+        return [self.pid(node_id) for node_id in NODES]
+
     def cpu_seconds(self) -> float:
         """What all nodes have used, user and system, since their processes started."""
         ticks = 0
-        for node_id in NODES:
-            for pid in _family(self.pid(node_id)):
+        for node_pid in self.pids():
+            for pid in _family(node_pid):
                 stat = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
                 ticks += int(stat[11]) + int(stat[12])
         return ticks / _TICKS
@@ -86,9 +90,9 @@ class System(ABC):
     def resident_mib(self) -> list[float]:
         """Resident memory of each node, the pages of files that it maps included."""
         found = []
-        for node_id in NODES:
+        for node_pid in self.pids():
             pages = 0
-            for pid in _family(self.pid(node_id)):
+            for pid in _family(node_pid):
                 pages += int(Path(f"/proc/{pid}/statm").read_text().split()[1])
             found.append(pages * os.sysconf("SC_PAGE_SIZE") / 2**20)
         return found
@@ -96,7 +100,7 @@ class System(ABC):
     def leaders(self, topic: str, seconds_max: float = 60.0) -> list[int]:
         """The leader of each partition; waits until each has one."""
         with self._admin() as admin:
-            for _ in _until(seconds_max, f"{topic} has partitions without a leader"):
+            for _ in until(seconds_max, f"{topic} has partitions without a leader"):
                 partitions = _partitions(admin, topic)
                 found = {p.index: p.leader_id for p in partitions if p.leader_id is not None}
                 if found and len(found) == len(partitions):
@@ -110,7 +114,7 @@ class System(ABC):
 
     def wait_in_sync(self, topic: str, seconds_max: float = 120.0) -> None:
         with self._admin() as admin:
-            for _ in _until(seconds_max, f"{topic} has replicas that are not in sync"):
+            for _ in until(seconds_max, f"{topic} has replicas that are not in sync"):
                 partitions = _partitions(admin, topic)
                 if partitions and all(set(p.isr) == set(p.replicas) for p in partitions):
                     return
@@ -139,7 +143,7 @@ def _family(pid: int) -> list[int]:
     return found
 
 
-def _until(seconds_max: float, otherwise: str) -> Iterator[None]:
+def until(seconds_max: float, otherwise: str) -> Iterator[None]:
     deadline = time.monotonic() + seconds_max
     while time.monotonic() < deadline:
         yield

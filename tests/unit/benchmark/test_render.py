@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.benchmark.compare.render import figure, markdown, summary
-from tests.benchmark.compare.samples import KAFKA, OTTLA, Measure, Results
+from tests.benchmark.compare.samples import KAFKA, OTTLA, PEER, Measure, Results
 
 START = Measure("start/first", "start → first record", "s", True, 0.25)
 RATE = Measure("produce/rate", "1 KB, acks=all", "MB/s", False, 1.0)
@@ -84,3 +84,19 @@ def test_the_summary_is_of_the_families_that_were_measured() -> None:
 )
 def test_figures_have_three_digits_that_count(value: float, shown: str) -> None:
     assert figure(value) == shown
+
+
+def test_an_aim_for_ottlas_own_figure_needs_no_other_system() -> None:
+    found = Results()
+    found.note(Measure("start/first", "start", "s", True, 0.1, limit=0.6), OTTLA, 1, 0.7)
+    assert rows(markdown(found, [], ""), "The aims") == [["start", "≤ 0.6 s", "0.700 s", "no"]]
+
+
+def test_a_peer_takes_the_place_of_kafka() -> None:
+    found = Results()
+    found.note(RATE, OTTLA, 1, 45.0)
+    found.note(RATE, PEER, 1, 90.0)
+    text = markdown(found, [], "")
+    assert rows(text, "Produce") == [[RATE.title, "MB/s", "45.0", "90.0", "0.500"]]
+    assert "Kafka" not in text
+    assert "Peer 90.0" in summary(found, ["produce"])[0]
