@@ -50,54 +50,61 @@ first."""
 
 def partition_message(partition: PartitionMetadata, *, with_topic: bool) -> pb.PartitionRecord:
     """`with_topic` is False inside a PartitionsRecord, which contains the topic id once."""
-    return pb.PartitionRecord(
-        topic_id=partition.topic_id if with_topic else b"",
-        index=partition.index,
-        replicas=partition.replicas,
-        isr=partition.isr,
-        leader_id=partition.leader_id,
-        leader_epoch=partition.leader_epoch,
-        partition_epoch=partition.partition_epoch,
-        elr=partition.elr,
-        last_known_elr=partition.last_known_elr,
-        log_ends=[
-            pb.LogEnd(
-                broker_id=end.broker_id,
-                broker_epoch=end.broker_epoch,
-                last_epoch=end.last_epoch,
-                log_end_offset=end.log_end_offset,
-            )
-            for end in partition.log_ends
-        ],
-        offline_replicas=partition.offline_replicas,
-        full_replicas=partition.full_replicas,
-        adding_replicas=partition.adding_replicas,
-        removing_replicas=partition.removing_replicas,
-    )
+    message = pb.PartitionRecord(topic_id=partition.topic_id if with_topic else b"")
+    _fill_partition(message, partition)
+    return message
+
+
+def _fill_partition(message: pb.PartitionRecord, partition: PartitionMetadata) -> None:
+    """Set all fields but the topic id. Touching an empty list costs as much as filling one."""
+    message.index = partition.index
+    message.replicas.extend(partition.replicas)
+    message.isr.extend(partition.isr)
+    if partition.leader_id is not None:
+        message.leader_id = partition.leader_id
+    message.leader_epoch = partition.leader_epoch
+    message.partition_epoch = partition.partition_epoch
+    if partition.elr or partition.last_known_elr:
+        message.elr.extend(partition.elr)
+        message.last_known_elr.extend(partition.last_known_elr)
+    for end in partition.log_ends:
+        message.log_ends.add(
+            broker_id=end.broker_id,
+            broker_epoch=end.broker_epoch,
+            last_epoch=end.last_epoch,
+            log_end_offset=end.log_end_offset,
+        )
+    if partition.offline_replicas or partition.full_replicas:
+        message.offline_replicas.extend(partition.offline_replicas)
+        message.full_replicas.extend(partition.full_replicas)
+    if partition.is_reassigning:
+        message.adding_replicas.extend(partition.adding_replicas)
+        message.removing_replicas.extend(partition.removing_replicas)
 
 
 def partition_from_message(
     message: pb.PartitionRecord, topic_id: Uuid | None = None
 ) -> PartitionMetadata:
     """If `topic_id` is given, it replaces that of the message."""
+    # Slices are faster: each iteration over a repeated field ends with a formatted IndexError.
     return PartitionMetadata(
         message.topic_id if topic_id is None else topic_id,
         message.index,
-        tuple(message.replicas),
-        tuple(message.isr),
+        tuple(message.replicas[:]),
+        tuple(message.isr[:]),
         message.leader_id if message.HasField("leader_id") else None,
         message.leader_epoch,
         message.partition_epoch,
-        tuple(message.elr),
-        tuple(message.last_known_elr),
+        tuple(message.elr[:]),
+        tuple(message.last_known_elr[:]),
         tuple(
             LogEnd(end.broker_id, end.broker_epoch, end.last_epoch, end.log_end_offset)
-            for end in message.log_ends
+            for end in message.log_ends[:]
         ),
-        tuple(message.offline_replicas),
-        tuple(message.full_replicas),
-        tuple(message.adding_replicas),
-        tuple(message.removing_replicas),
+        tuple(message.offline_replicas[:]),
+        tuple(message.full_replicas[:]),
+        tuple(message.adding_replicas[:]),
+        tuple(message.removing_replicas[:]),
     )
 
 
@@ -214,12 +221,11 @@ def token_from_message(message: pb.DelegationTokenRecord) -> DelegationToken:
 def record_message(record: Record) -> pb.Record:
     match record:
         case PartitionsChanged(topic_id, partitions):
-            return pb.Record(
-                partitions=pb.PartitionsRecord(
-                    topic_id=topic_id,
-                    partitions=[partition_message(p, with_topic=False) for p in partitions],
-                )
-            )
+            message = pb.Record(partitions=pb.PartitionsRecord(topic_id=topic_id))
+            add = message.partitions.partitions.add
+            for partition in partitions:
+                _fill_partition(add(), partition)
+            return message
         case BrokerRegistration():
             return pb.Record(broker=_broker_message(record))
         case BrokerUnregistered(broker_id):

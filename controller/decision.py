@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields, replace
+from operator import attrgetter
 from typing import Final
 
 from controller.elections import ElectionRules
@@ -62,13 +63,54 @@ def registered(state: ClusterState, broker_id: int, broker_epoch: int) -> Broker
     return broker
 
 
+_OWN_FIELDS: Final = ("topic_id", "index", "leader_epoch", "partition_epoch")
+_kind_of: Final = attrgetter(
+    *(f.name for f in fields(PartitionMetadata) if f.name not in _OWN_FIELDS)
+)
+
+
+class _OncePerKind:
+    """Decides a change once for all partitions that differ only in identity and epochs.
+
+    The thousands of partitions of a broker are of few kinds. The quorum's thread sends no heartbeat
+    while it elects their leaders.
+    """
+
+    def __init__(
+        self, change: Callable[[PartitionMetadata, ElectionRules], PartitionMetadata]
+    ) -> None:
+        self._change = change
+        self._examples: dict[object, tuple[PartitionMetadata, PartitionMetadata]] = {}
+
+    def __call__(self, partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
+        kind = (_kind_of(partition), rules)
+        example = self._examples.get(kind)
+        if example is None:
+            after = self._change(partition, rules)
+            self._examples[kind] = (partition, after)
+            return after
+        before, after = example
+        if after is before:
+            return partition
+        return replace(
+            after,
+            topic_id=partition.topic_id,
+            index=partition.index,
+            leader_epoch=partition.leader_epoch + after.leader_epoch - before.leader_epoch,
+            partition_epoch=partition.partition_epoch
+            + after.partition_epoch
+            - before.partition_epoch,
+        )
+
+
 def partition_changes(
     state: ClusterState,
     concerns: Callable[[PartitionMetadata], bool],
     change: Callable[[PartitionMetadata, ElectionRules], PartitionMetadata],
 ) -> list[Record]:
     """Apply `change` to all partitions for which `concerns` is true. Returns the records of those
-    that changed."""
+    that changed. `change` must not depend on which partition it is, nor on its epochs."""
+    change = _OncePerKind(change)
     records: list[Record] = []
     for topic in state.topics.values():
         records += topic_changes(state, topic, concerns, change)

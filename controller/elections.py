@@ -273,11 +273,11 @@ def with_isr(
 
 def one_step_on(before: PartitionMetadata, after: PartitionMetadata) -> PartitionMetadata:
     """`after` as one change: each epoch rises by at most one, however many steps led to `after`."""
-    return replace(
-        after,
-        leader_epoch=before.leader_epoch + (after.leader_epoch > before.leader_epoch),
-        partition_epoch=before.partition_epoch + 1,
-    )
+    leader_epoch = before.leader_epoch + (after.leader_epoch > before.leader_epoch)
+    partition_epoch = before.partition_epoch + 1
+    if (after.leader_epoch, after.partition_epoch) == (leader_epoch, partition_epoch):
+        return after
+    return replace(after, leader_epoch=leader_epoch, partition_epoch=partition_epoch)
 
 
 def completed(
@@ -285,8 +285,10 @@ def completed(
 ) -> PartitionMetadata:
     """End the reassignment if all target replicas are in sync. This is part of the change that
     brought them in sync (`one_step_on`)."""
+    if not partition.is_reassigning:
+        return partition
     target = partition.target_replicas
-    if not partition.is_reassigning or not set(target).issubset(partition.isr):
+    if not set(target).issubset(partition.isr):
         return partition
     return with_replicas(partition, target, (), (), electorate, rules)
 

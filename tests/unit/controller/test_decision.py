@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from controller.decision import partition_changes, refused, registered, topic_changes
-from controller.elections import ElectionRules
+from controller.elections import ElectionRules, Electorate, elect
 from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata, PartitionsChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.cluster_states import Cluster
@@ -31,14 +31,14 @@ def test_registered_compares_the_epoch() -> None:
 
 
 def test_only_what_concerns_and_changes_is_recorded() -> None:
-    cluster = Cluster(2)
-    cluster.topic("t", [1, 2], [2, 1], [1, 2])
+    cluster = Cluster(3)
+    cluster.topic("t", [1, 3], [2, 1], [1, 2])
     cluster.topic("u", [2, 1], configs={"min.insync.replicas": "1"})
     rules_seen: list[ElectionRules] = []
 
     def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
         rules_seen.append(rules)
-        return partition if partition.index == 0 else replace(partition, leader_epoch=9)
+        return partition if partition.replicas == (1, 3) else replace(partition, leader_epoch=9)
 
     records = partition_changes(cluster.state, lambda p: p.leader_id == 1, change)
     changed = replace(cluster.partition(index=2), leader_epoch=9)
@@ -58,3 +58,29 @@ def test_a_large_topic_takes_several_records() -> None:
     assert [
         len(record.partitions) for record in records if isinstance(record, PartitionsChanged)
     ] == [PARTITIONS_PER_RECORD, 1]
+
+
+def test_one_election_decides_all_partitions_of_its_kind() -> None:
+    cluster = Cluster(3)
+    for name, minimum in (("t", "2"), ("u", "2"), ("v", "1")):
+        cluster.topic(name, *[[1, 2], [2, 1], [2, 3]] * 3, configs={"min.insync.replicas": minimum})
+    state = cluster.state
+    for topic in [*state.topics.values()]:
+        aged = (
+            replace(p, leader_epoch=p.index, partition_epoch=2 * p.index) for p in topic.partitions
+        )
+        state.replay(PartitionsChanged(topic.topic_id, tuple(aged)))
+    electorate = Electorate.of(state, replace(state.brokers[1], fenced=True))
+    elections = []
+
+    def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
+        elections.append(partition)
+        return elect(partition, electorate, rules)
+
+    records = partition_changes(state, lambda p: True, change)
+    assert len(elections) == 6
+    assert records == [
+        record
+        for topic in state.topics.values()
+        for record in topic_changes(state, topic, lambda p: True, change)
+    ]
