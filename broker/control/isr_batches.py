@@ -9,6 +9,7 @@ would then advance the high watermark with too few replicas.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -20,7 +21,10 @@ from controller.generated import metadata_pb2 as pb
 from controller.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 
-BATCH_MAX: Final = 1_000
+logger = logging.getLogger(__name__)
+
+BATCH_MAX: Final = 250
+"""The quorum's thread decides a request in one step, and sends no heartbeat meanwhile."""
 WAITING_MAX: Final = 200_000
 """Changes that may wait. A leader has at most one per partition under way."""
 METADATA_MS_MAX: Final = 2_000
@@ -83,6 +87,7 @@ class IsrBatches:
                 if not future.done():
                     future.set_exception(ProtocolError(error.code, error.message))
             return
+        changed = []
         for (_, future), answer in zip(batch, response.result.partitions, strict=True):
             if future.done():
                 continue
@@ -90,4 +95,11 @@ class IsrBatches:
                 code = ErrorCode(answer.error_code)
                 future.set_exception(ProtocolError(code, answer.message))
             else:
-                future.set_result(partition_from_message(answer.partition))
+                changed.append(partition_from_message(answer.partition))
+                future.set_result(changed[-1])
+        if changed:  # in one line, because a line costs more than a change
+            logger.info("%s", "; ".join(map(self._described, changed)))
+
+    def _described(self, partition: PartitionMetadata) -> str:
+        topic = self._cache.state.topics.get(partition.topic_id)
+        return f"{topic.name if topic else '(deleted)'}-{partition.index}: ISR is {partition.isr}"

@@ -46,7 +46,6 @@ async def settle(
                 partition.isr_refused(change)
                 return
         else:
-            logger.info("%r: ISR is %s", partition, info.isr)
             partition.isr_accepted(change, view_of(info))
             return
         await asyncio.sleep(pause_ms * rng.uniform(0.5, 1.0) / 1000)
