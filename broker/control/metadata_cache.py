@@ -27,6 +27,7 @@ from controller.state import (
     ControllerInOffice,
     DelegationToken,
     DelegationTokenRemoved,
+    PartitionMetadata,
     PartitionsChanged,
     QuotasChanged,
     Record,
@@ -46,6 +47,8 @@ class MetadataDelta:
 
     topics: set[Uuid] = field(default_factory=set)
     """Topics that are new or have a changed partition."""
+    partitions: list[PartitionMetadata] = field(default_factory=list)
+    """The values of new and changed partitions, oldest first. None belongs to a deleted topic."""
     deleted: dict[Uuid, str] = field(default_factory=dict)
     """The names of deleted topics by topic id."""
     brokers: set[int] = field(default_factory=set)
@@ -121,6 +124,8 @@ class MetadataCache:
         for record in records:
             _note(delta, record, state)
             state.replay(record)
+        if delta.deleted:
+            delta.partitions = [p for p in delta.partitions if p.topic_id in state.topics]
         self._advance(offset, controller_epoch, delta)
 
     def install(self, state: ClusterState, offset: int, controller_epoch: int) -> None:
@@ -128,6 +133,8 @@ class MetadataCache:
         self.check_not_older(controller_epoch, offset)
         delta = MetadataDelta(snapshot=True)
         delta.topics.update(state.topics)
+        for topic in state.topics.values():
+            delta.partitions += topic.partitions
         delta.brokers.update(state.brokers, self.state.brokers)
         delta.configs.update(state.configs, self.state.configs)
         for topic in self.state.topics.values():
@@ -151,7 +158,10 @@ class MetadataCache:
 def _note(delta: MetadataDelta, record: Record, before: ClusterState) -> None:
     """Add to `delta` what `record` changes; `before` is the state without the record."""
     match record:
-        case PartitionsChanged() | TopicCreated():
+        case PartitionsChanged():
+            delta.topics.add(record.topic_id)
+            delta.partitions += record.partitions
+        case TopicCreated():
             delta.topics.add(record.topic_id)
         case TopicRemoved(topic_id):
             name = before.topics[topic_id].name

@@ -72,15 +72,12 @@ class ReplicaReports:
             self._noted.clear()
         elif delta.deleted:
             self._noted = {key for key in self._noted if key[0] not in delta.deleted}
-        topics = self._cache.state.topics
-        for topic_id in delta.topics:
-            topic = topics.get(topic_id)
-            for partition in topic.partitions if topic is not None else ():
-                key = (topic_id, partition.index)
-                if self._broker_id in (*partition.offline_replicas, *partition.full_replicas):
-                    self._noted.add(key)
-                else:
-                    self._noted.discard(key)
+        us = self._broker_id
+        for partition in delta.partitions:
+            if us in partition.offline_replicas or us in partition.full_replicas:
+                self._noted.add((partition.topic_id, partition.index))
+            else:
+                self._noted.discard((partition.topic_id, partition.index))
 
     async def run(self) -> None:
         pause_ms = PAUSE_MS_MIN

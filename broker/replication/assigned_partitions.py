@@ -1,19 +1,26 @@
 """The partitions that metadata assigns to this broker.
 
 A log is opened for each of them, and the partition is told what metadata says of it: its leader,
-its ISR, its settings. What metadata takes away is deleted. A delta is applied in the call that
-brings it, on the event loop. Only logs that must be recovered first are opened in a thread
-(replica_logs.py); those partitions then apply the metadata of that moment.
+its ISR, its settings. What metadata takes away is deleted. Logs that must be recovered first are
+opened in a thread (replica_logs.py); those partitions then apply the metadata of that moment.
+
+A small delta is applied in the call that brings it. A large one, such as the fencing of a broker,
+is applied in slices between which the event loop runs. For a partition that waits, this is the same
+as metadata that arrives later. A partition never gets new settings before its new leader and ISR: a
+replaced leader could otherwise commit alone under a lower min.insync.replicas.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Iterable
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.replication.follower_streams import FollowerStreams
+from broker.replication.long_lived import LongLived
 from broker.replication.partition import Partition
 from broker.replication.partition_machine import PartitionMachine, Role
 from broker.replication.progress import BrokerView
@@ -66,6 +73,13 @@ class AssignedPartitions:
         self._host = host
         self._replicas_changed = replicas_changed
         self._brokers: dict[int, BrokerView] = {}
+        self._changed: dict[PartitionKey, None] = {}
+        """Partitions that have yet to apply their own metadata."""
+        self._with_old_brokers: dict[PartitionKey, None] = {}
+        """Partitions that have yet to apply `_brokers`."""
+        self._is_behind = asyncio.Event()
+        self._log_configs: dict[Uuid, LogConfig] = {}
+        self._long_lived = LongLived()
         # The resources whose settings are the defaults of all topics on this broker.
         self._default_resources = {(BROKER, ALL_BROKERS), (BROKER, str(settings.node_id))}
 
@@ -81,15 +95,14 @@ class AssignedPartitions:
 
     def _apply_delta(self, delta: MetadataDelta) -> None:
         state = self._metadata.state
+        if delta.configs:
+            self._log_configs.clear()
         if delta.brokers:
             self._apply_brokers()
         for topic_id in delta.deleted:
             self._remove_topic(topic_id)
-        opened = 0
-        for topic_id in delta.topics:
-            topic = state.topics.get(topic_id)
-            if topic is not None:
-                opened += self._apply_topic(topic, self._settings.opens_on_loop_max - opened)
+        self._note_changed(delta.partitions)
+        self._update_some(self._settings.opens_on_loop_max)
         if delta.configs.isdisjoint(self._default_resources):
             changed = [state.topic_named(name) for kind, name in delta.configs if kind == TOPIC]
         else:
@@ -101,14 +114,24 @@ class AssignedPartitions:
     def apply_all(self) -> None:
         """Apply all metadata, at the start and after a snapshot; remove what it does not name."""
         state = self._metadata.state
+        self._log_configs.clear()
         self._apply_brokers()
         for topic_id in {key[0] for key in self.partitions}:
             if topic_id not in state.topics:
                 self._remove_topic(topic_id)
         for topic in state.topics.values():
-            self._apply_topic(topic, 0)
+            self._note_changed(topic.partitions)
             self._apply_configs(topic)
+        self._update_some(0)
         self._note_opened()
+
+    async def run(self) -> None:
+        """Apply the rest of large deltas, until cancelled."""
+        while True:
+            await self._is_behind.wait()
+            self._update_some(0)
+            self._note_opened()
+            await asyncio.sleep(0)
 
     def _apply_brokers(self) -> None:
         before = self._brokers
@@ -120,30 +143,50 @@ class AssignedPartitions:
         }
         if self._brokers == before:
             return
-        for partition in self.partitions.values():
-            partition.brokers_changed(self._brokers)
+        self._with_old_brokers.update(dict.fromkeys(self.partitions))
         for broker_id, view in self._brokers.items():
             if view != before.get(broker_id):
                 self._streams.redial(broker_id)
 
-    def _apply_topic(self, topic: TopicMetadata, opens_max: int) -> int:
-        """Open at most `opens_max` logs and queue the others; returns how many were opened."""
-        opened = 0
-        for info in topic.partitions:
-            key = (topic.topic_id, info.index)
-            partition = self.partitions.get(key)
-            if self._settings.node_id not in info.replicas:
-                if partition is not None:
-                    self._remove(key, is_moved=True)
-                continue
-            if partition is None:
-                if opened >= opens_max or self.replica_logs.waiting:
-                    self.replica_logs.queue(key)
-                    continue
-                opened += 1
-                partition = self._add(topic, info.index, self.replica_logs.open(topic, info.index))
-            self._apply_partition(partition, info)
-        return opened
+    def _note_changed(self, partitions: Iterable[PartitionMetadata]) -> None:
+        node_id = self._settings.node_id
+        for info in partitions:
+            key = (info.topic_id, info.index)
+            if node_id in info.replicas or key in self.partitions:
+                self._changed[key] = None
+
+    def _update_some(self, opens_max: int) -> None:
+        """Update a slice of the partitions that wait. Open at most `opens_max` logs at once."""
+        for waiting in (self._changed, self._with_old_brokers):
+            for key in [*islice(waiting, self._settings.updates_per_turn_max)]:
+                is_new = key not in self.partitions
+                self._update(key, may_open=opens_max > 0)
+                opens_max -= is_new
+            if waiting:
+                self._is_behind.set()
+                return
+        self._is_behind.clear()
+
+    def _update(self, key: PartitionKey, *, may_open: bool = False) -> None:
+        """Apply the current metadata to a partition, if it waits for that."""
+        partition = self.partitions.get(key)
+        if key in self._with_old_brokers:
+            del self._with_old_brokers[key]
+            if partition is not None:
+                partition.brokers_changed(self._brokers)
+        if key not in self._changed:
+            return
+        del self._changed[key]
+        topic, index = self.wanted(key), key[1]
+        if topic is None:
+            if partition is not None:
+                self._remove(key, is_moved=True)
+        elif partition is not None:
+            self._apply_partition(partition, topic.partitions[index])
+        elif may_open and not self.replica_logs.waiting:
+            self.take_up(topic, index, self.replica_logs.open(topic, index))
+        else:
+            self.replica_logs.queue(key)
 
     def _apply_partition(self, partition: Partition, info: PartitionMetadata) -> None:
         partition.apply(view_of(info))
@@ -155,7 +198,10 @@ class AssignedPartitions:
         min_insync = self._metadata.state.min_insync_replicas(topic.name)
         own = self._metadata.state.configs.get((TOPIC, topic.name), {})
         for info in topic.partitions:
-            partition = self.partitions.get((topic.topic_id, info.index))
+            key = (topic.topic_id, info.index)
+            if key in self.partitions:
+                self._update(key)
+            partition = self.partitions.get(key)
             if partition is None:
                 continue
             partition.throttled = throttled_replicas(own, info.index)
@@ -178,10 +224,14 @@ class AssignedPartitions:
     def log_config(self, topic: TopicMetadata) -> LogConfig:
         """Precedence: the topic's own settings, the run-time settings of brokers, this node's
         defaults."""
+        if (known := self._log_configs.get(topic.topic_id)) is not None:
+            return known
         state = self._metadata.state
         dynamic = topic_defaults(state.dynamic_broker_configs(self._settings.node_id))
         own = state.configs.get((TOPIC, topic.name), {})
-        return LogConfig.from_topic_configs({**self._settings.topic_defaults, **dynamic, **own})
+        config = LogConfig.from_topic_configs({**self._settings.topic_defaults, **dynamic, **own})
+        self._log_configs[topic.topic_id] = config
+        return config
 
     def wanted(self, key: PartitionKey) -> TopicMetadata | None:
         info = self._metadata.state.partition(*key)
@@ -224,12 +274,13 @@ class AssignedPartitions:
         partition.throttled = throttled_replicas(own, index)
         self.partitions[topic.topic_id, index] = partition
         self.by_name[topic.name, index] = partition
+        self._long_lived.note_replicas(len(self.partitions))
         return partition
 
     def _note_opened(self) -> None:
         us = self._brokers.get(self._settings.node_id)
         registered = us is not None and us.broker_epoch == self._controller.broker_epoch
-        if registered and not self.replica_logs.waiting:
+        if registered and not self._is_behind.is_set() and not self.replica_logs.waiting:
             self.opened.set()
 
     def _remove_topic(self, topic_id: Uuid) -> None:

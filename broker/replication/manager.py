@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import random
 import ssl
 from collections.abc import Callable, Coroutine, Mapping
@@ -27,6 +28,7 @@ from broker.replication.isr_proposals import settle
 from broker.replication.log_moves import LogMoves
 from broker.replication.log_start_commit import LogStartCommit
 from broker.replication.partition import Partition
+from broker.replication.partition_machine import REFUSAL_PAUSE_MS
 from broker.replication.replica import Replica
 from broker.replication.replica_health import ReplicaHealth
 from broker.replication.replica_logs import PartitionKey
@@ -44,6 +46,7 @@ from controller.state import TopicMetadata
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import for_each
 from ottla.core.tasks import start_in
 
 if TYPE_CHECKING:
@@ -52,6 +55,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 TICK_MS_MAX = 1_000
+TICK_PARTITIONS_MIN = 500
+"""A broker with more partitions checks them in turns, at least so many in each tick."""
+ROUND_MS_MAX = 10_000
+"""Each partition has its turn within this time, and within a third of replica.lag.time.max.ms."""
 REOPEN_MS = 5_000
 """How often a log is tried again for which the disk had no room."""
 
@@ -194,6 +201,7 @@ class ReplicaManager:
                 group.create_task(self._log_starts.run())
                 group.create_task(self.log_moves.run())
                 group.create_task(self._tick())
+                group.create_task(self._assigned.run())
                 group.create_task(self._assigned.rename_strays())
                 self._assigned.apply_all()
                 await self._all_failed
@@ -228,7 +236,15 @@ class ReplicaManager:
     # ---- what partitions ask (PartitionHost)
 
     def propose(self, partition: Replica, change: IsrChange) -> None:
-        self._spawn(settle(partition, change, self._controller, self._rng))
+        self._spawn(self._settle(partition, change))
+
+    async def _settle(self, partition: Replica, change: IsrChange) -> None:
+        await settle(partition, change, self._controller, self._rng)
+        if partition.machine.partition_epoch == change.partition_epoch:
+            # The change was refused, and the partition's next tick can be far off. A timer may
+            # fire a little early, so wait longer than the machine does.
+            await asyncio.sleep(2 * REFUSAL_PAUSE_MS / 1000)
+            partition.tick()
 
     def leadership_changed(self, change: LeadershipChange) -> None:
         for listener in self._listeners:
@@ -266,21 +282,27 @@ class ReplicaManager:
     async def _tick(self) -> None:
         """The ISR shrink timer; also finds directories that failed or filled in the background."""
         interval_ms = min(self._settings.replica_lag_ms_max / 2, TICK_MS_MAX)
+        round_ms = min(self._settings.replica_lag_ms_max / 3, ROUND_MS_MAX)
+        ticks_per_round = max(1, round_ms // interval_ms)
+        waiting: list[PartitionKey] = []
         reopen_at_ms = 0
         while True:
             await asyncio.sleep(interval_ms / 1000)
-            self._health.look()
+            if not waiting:
+                waiting = [*self._partitions]
+                share = max(TICK_PARTITIONS_MIN, math.ceil(len(waiting) / ticks_per_round))
+            due = [*filter(None, map(self._partitions.get, waiting[:share]))]
+            del waiting[:share]
+            self._health.look(due)
             if self.clock.now_ms() >= reopen_at_ms:
                 reopen_at_ms = self.clock.now_ms() + REOPEN_MS
                 self._replica_logs.try_full_again()
-            for partition in [*self._partitions.values()]:
-                if partition.is_leader:
-                    partition.tick()
+            await for_each((partition for partition in due if partition.is_leader), Partition.tick)
 
     def _spawn(self, work: Coroutine[object, object, None]) -> None:
         start_in(self._group, work)
 
     def _absent(self, topic: TopicMetadata, index: int) -> ProtocolError:
-        if any(info.index == index for info in topic.partitions):
+        if 0 <= index < len(topic.partitions):
             return ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)

@@ -9,7 +9,7 @@ directory full      leaders that are followed are told not to count on it; reads
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from broker.control.requests import ReplicaState
@@ -70,10 +70,11 @@ class ReplicaHealth:
             self._changed.set()
         self._look_at_directories()
 
-    def look(self) -> None:
-        """Find what failed or filled in the background."""
+    def look(self, partitions: Iterable[Replica] | None = None) -> None:
+        """Find what failed or filled in the background: directories, and the logs of `partitions`
+        (None: of all)."""
         self._look_at_directories()
-        for partition in [*self._partitions.values()]:
+        for partition in [*self._partitions.values()] if partitions is None else partitions:
             log = partition.log
             if log is not None and log.damaged and partition.machine.role is not Role.OFFLINE:
                 partition.go_offline()

@@ -18,7 +18,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import threading
 from collections.abc import Callable
+from itertools import islice
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from broker.control.requests import ReplicaState
@@ -35,6 +37,11 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 PartitionKey: TypeAlias = tuple[Uuid, int]
+
+BATCH_LOGS_MAX = 64
+"""Logs that the thread opens before the event loop takes them up."""
+BATCH_SCANNED_BYTES_MAX = 1 << 20
+"""A log that scanned more ends its batch, so that no open log waits for many long recoveries."""
 
 
 class ReplicaHost(Protocol):
@@ -133,9 +140,7 @@ class ReplicaLogs:
             await self._queued.wait()
             self._queued.clear()
             while queue := self._internal or self._queue:
-                key = next(iter(queue))
-                await self._open(key)
-                del queue[key]
+                await self._open_batch(queue)
             self._idle()
 
     def try_full_again(self) -> None:
@@ -165,14 +170,29 @@ class ReplicaLogs:
                 [r for r in partition.replicas if r != self._node_id],
             )
 
-    async def _open(self, key: PartitionKey) -> None:
-        topic = self._host.wanted(key)
-        if topic is None:
-            return
-        if self.failed.get(key) is ReplicaState.DAMAGED and not await self._put_aside(topic, key):
-            return
-        outcome = await asyncio.to_thread(self._opener(topic, key[1]))
-        log = self._opened(topic, key[1], outcome)
+    async def _open_batch(self, queue: dict[PartitionKey, None]) -> None:
+        """Open the first logs of a queue. Each stays in the queue until it is taken up."""
+        batch: dict[PartitionKey, TopicMetadata] = {}
+        for key in [*islice(queue, BATCH_LOGS_MAX)]:
+            topic = self._host.wanted(key)
+            is_damaged = self.failed.get(key) is ReplicaState.DAMAGED
+            if is_damaged and batch:
+                break  # first in its batch, or it might be put aside and then not be opened
+            if topic is None or (is_damaged and not await self._put_aside(topic, key)):
+                del queue[key]
+            else:
+                batch[key] = topic
+        openers = [self._opener(topic, key[1]) for key, topic in batch.items()]
+        cancelled = threading.Event()
+        try:
+            outcomes = await asyncio.to_thread(_open_some, openers, cancelled)
+        finally:
+            cancelled.set()
+        for (key, topic), outcome in zip(batch.items(), outcomes, strict=False):
+            self._take_up(key, self._opened(topic, key[1], outcome))
+            del queue[key]
+
+    def _take_up(self, key: PartitionKey, log: Log | None) -> None:
         topic = self._host.wanted(key)
         if topic is None:
             if log is not None:
@@ -205,6 +225,21 @@ class ReplicaLogs:
         )
         self._anew.add(key)
         return True
+
+
+def _open_some(
+    openers: list[Callable[[], Log | Exception]], cancelled: threading.Event
+) -> list[Log | Exception]:
+    """Return the outcomes of the first openers, at least of one. Blocks."""
+    outcomes = []
+    for opener in openers:
+        outcome = opener()
+        outcomes.append(outcome)
+        if isinstance(outcome, Exception) or outcome.scanned_bytes > BATCH_SCANNED_BYTES_MAX:
+            break
+        if cancelled.is_set():
+            break
+    return outcomes
 
 
 def _state_after(error: Exception) -> ReplicaState:

@@ -31,7 +31,14 @@ def test_a_delta_names_what_changed() -> None:
     deltas = recorded(cache)
     cache.apply(cluster.state.to_records(), 9, 1)
     topic_id = cluster.state.topic_ids["t"]
-    assert deltas == [MetadataDelta(topics={topic_id}, brokers={1, 2}, configs={("topic", "t")})]
+    assert deltas == [
+        MetadataDelta(
+            topics={topic_id},
+            partitions=[*cluster.state.topics[topic_id].partitions],
+            brokers={1, 2},
+            configs={("topic", "t")},
+        )
+    ]
     assert cache.state == cluster.state
     assert (cache.offset, cache.controller_epoch) == (9, 1)
     cache.apply([TopicRemoved(topic_id)], 10, 1)
@@ -71,6 +78,7 @@ def test_a_snapshot_names_what_is_and_what_is_no_more() -> None:
     assert deltas == [
         MetadataDelta(
             topics={topic_id},
+            partitions=[*cluster.state.topics[topic_id].partitions],
             deleted={TOPIC: "old"},
             brokers={1},
             configs={("topic", "old")},

@@ -1,0 +1,125 @@
+"""A broker with many partitions works in slices, and leaves none of them out."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import weakref
+from collections.abc import Callable
+from dataclasses import replace
+from unittest import mock
+
+import pytest
+
+from broker.replication import manager
+from broker.replication.long_lived import REPLICAS_PER_FREEZE, LongLived
+from broker.replication.seams import IsrProposal
+from controller.state import ConfigsChanged, PartitionMetadata, PartitionsChanged, TopicRemoved
+from ottla.core.errors import ErrorCode, ProtocolError
+from tests.unit.broker.replication.replication_support import TOPIC_ID, batch_of
+from tests.unit.broker.replication.test_manager import Node, partition, running, topic
+
+COUNT = 260
+"""More than one turn of the event loop updates."""
+NEW_LEADERS = PartitionsChanged(
+    TOPIC_ID, tuple(partition(index, leader=2, epoch=1) for index in range(COUNT))
+)
+
+
+async def until(is_done: Callable[[], bool]) -> None:
+    async with asyncio.timeout(30):
+        while not is_done():  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+
+
+async def lead(node: Node, count: int, isr: tuple[int, ...] = (1, 2)) -> None:
+    node.tell(*topic(*(replace(partition(index), isr=isr) for index in range(count))))
+    await until(lambda: led(node) == count)
+
+
+def led(node: Node) -> int:
+    return sum(one.is_leader for one in node.manager.partitions)
+
+
+def test_a_large_delta_is_applied_in_several_turns() -> None:
+    async def story() -> None:
+        async with running() as node:
+            await lead(node, COUNT)
+            node.tell(NEW_LEADERS)
+            assert 0 < led(node) < COUNT
+            await until(lambda: led(node) == 0)
+
+    asyncio.run(story())
+
+
+def test_a_replaced_leader_commits_nothing_under_newer_settings() -> None:
+    async def story() -> None:
+        async with running() as node:
+            await lead(node, COUNT, isr=(1,))
+            node.tell(ConfigsChanged("topic", "topic", {"min.insync.replicas": "2"}))
+            last = node.manager.partition("topic", COUNT - 1)
+            last.append(batch_of(b"a"), acks=1)
+            node.tell(NEW_LEADERS, ConfigsChanged("topic", "topic", {"min.insync.replicas": "1"}))
+            assert (last.is_leader, last.high_watermark) == (False, 0)
+
+    asyncio.run(story())
+
+
+def test_every_partition_has_its_turn_to_shrink_its_isr(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(manager, "TICK_MS_MAX", 1)
+    monkeypatch.setattr(manager, "TICK_PARTITIONS_MIN", 2)
+
+    async def story() -> None:
+        async with running() as node:
+            await lead(node, 7)
+            node.clock.advance(31_000)
+            await until(lambda: len(node.controller.proposals) == 7)
+
+    asyncio.run(story())
+
+
+def test_a_refused_change_does_not_wait_for_its_turn(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(manager, "REFUSAL_PAUSE_MS", 1)
+    monkeypatch.setattr(manager.ReplicaManager, "_tick", mock.AsyncMock())
+
+    async def story() -> None:
+        async with running() as node:
+
+            async def refuse(proposal: IsrProposal) -> PartitionMetadata:
+                node.controller.proposals.append(proposal)
+                asyncio.get_running_loop().call_soon(node.clock.advance, 1_000)
+                raise ProtocolError(ErrorCode.INELIGIBLE_REPLICA)
+
+            monkeypatch.setattr(node.controller, "alter_partition", refuse)
+            await lead(node, 1)
+            node.clock.advance(31_000)
+            node.manager.partition("topic", 0).tick()
+            await until(lambda: len(node.controller.proposals) > 1)
+
+    asyncio.run(story())
+
+
+def test_a_removed_replica_is_freed_without_the_garbage_collector() -> None:
+    async def story() -> None:
+        async with running() as node:
+            node.tell(*topic(partition(0), partition(1, leader=2)))
+            node.manager.partition("topic", 0).append(batch_of(b"a"), acks=1)
+            logs = [weakref.ref(log) for log in node.logs.logs()]
+            node.tell(TopicRemoved(TOPIC_ID))
+            await node.logs.housekeeping.do_round()
+            await until(lambda: [log() for log in logs] == [None, None])
+
+    gc.disable()
+    try:
+        asyncio.run(story())
+    finally:
+        gc.enable()
+
+
+def test_only_a_new_maximum_of_replicas_freezes_objects() -> None:
+    long_lived = LongLived()
+    with mock.patch("broker.replication.long_lived.gc") as collector:
+        for _ in range(3):
+            for count in range(2 * REPLICAS_PER_FREEZE + 1):
+                long_lived.note_replicas(count)
+    assert collector.freeze.call_count == 2
