@@ -7,6 +7,9 @@ to. Without this step, a voter that was cut off would return with a high term an
 Voters that hear from a leader promise nothing.
 
 The class counts voters, not votes, so a vote that is delivered twice counts once.
+
+On a busy machine heartbeats are late although their sender lives. All waits therefore grow with the
+usual delay of heartbeats and of their responses (controller/usual_delay.py).
 """
 
 from __future__ import annotations
@@ -14,8 +17,10 @@ from __future__ import annotations
 import random
 
 from controller.quorum.voter_set import VoterSet
+from controller.usual_delay import UsualDelay
 
 LONGER_MAX = 4  # highest factor by which elections without a result extend the wait
+SLOWER_MAX = 10  # highest factor by which late heartbeats extend it
 
 
 class Elections:
@@ -33,14 +38,34 @@ class Elections:
         self._votes: tuple[int, set[int]] = (0, set())
         self._in_vain = 0  # elections since this voter last heard from a leader
         self._leader_heard = float("-inf")
+        self._is_leader_gone = False
+        self._delay = UsualDelay()
 
     # Waiting for a leader
 
-    def draw_seconds(self) -> float:
+    def note_delay(self, seconds: float, now: float) -> None:
+        """A heartbeat, or the response to one, came this late."""
+        self._is_leader_gone = False
+        if seconds < self._seconds_max * self.slowness(now):
+            self._delay.note(1000 * seconds, 1000 * now)
+
+    def slowness(self, now: float) -> float:
+        """The factor by which waits grow, from 1 to SLOWER_MAX. It does not delay the replacement
+        of a leader whose process has ended."""
+        if self._is_leader_gone:
+            return 1.0
+        least_ms = 1000 * self._seconds_min
+        return self._delay.timeout_ms(1000 * now, least_ms, SLOWER_MAX * least_ms) / least_ms
+
+    def leader_silence(self, now: float) -> float:
+        """The time since this voter heard from a leader."""
+        return now - self._leader_heard
+
+    def draw_seconds(self, now: float) -> float:
         """How long to wait before the next election. Votes may take longer to arrive than an
         election lasts. From the second election without a result on, the wait therefore doubles
         each time, up to `LONGER_MAX` times the usual wait."""
-        longer = min(2 ** max(0, self._in_vain - 1), LONGER_MAX)
+        longer = max(min(2 ** max(0, self._in_vain - 1), LONGER_MAX), self.slowness(now))
         return float(longer * self._source.uniform(self._seconds_min, self._seconds_max))
 
     def hear_leader(self, now: float) -> None:
@@ -50,11 +75,12 @@ class Elections:
         """The leader's process has ended, so this voter may promise its vote at once. Returns how
         long to wait before asking for promises: a random time between the two arguments."""
         self._leader_heard = float("-inf")
+        self._is_leader_gone = True
         return self._source.uniform(seconds_min, seconds_max)
 
     def may_promise(self, now: float) -> bool:
         """Whether this voter has heard from no leader for the minimum election time."""
-        return now - self._leader_heard >= self._seconds_min
+        return self.leader_silence(now) >= self._seconds_min * self.slowness(now)
 
     # Promises
 

@@ -267,6 +267,8 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
             self._SyncObj__transferInProgress = False
             self._SyncObj__setCurrentTerm(term, None)
         now = library.now()
+        if self.leader_id() == node.id:
+            self._note_gap(self._elections.leader_silence(now), now)
         if not self._SyncObj__transferInProgress:
             self._SyncObj__raftElectionDeadline = now + self._SyncObj__generateRaftTimeout()
             self._elections.end()
@@ -346,7 +348,9 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         matched: dict[Node, int] = self._SyncObj__raftMatchIndex
         if node not in matched:
             return  # removed meanwhile
-        self._SyncObj__lastResponseTime[node] = library.now()
+        now = library.now()
+        self._note_gap(now - self._SyncObj__lastResponseTime[node], now)
+        self._SyncObj__lastResponseTime[node] = now
         following: dict[Node, int] = self._SyncObj__raftNextIndex
         next_index = min(message["next_node_idx"], self._last_index() + 1)
         if message["success"]:
@@ -376,6 +380,13 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
             self._journal.setRaftCommitIndex(index)
 
     # Elections
+
+    def _note_gap(self, seconds: float, now: float) -> None:
+        """Learn from the time between two heartbeats of the leader, or two responses of a voter."""
+        timings = self._timings
+        self._elections.note_delay(seconds - timings.heartbeat_ms / 1000, now)
+        slowness = self._elections.slowness(now)
+        self.conf.leaderFallbackTimeout = slowness * timings.leader_fallback_ms / 1000
 
     def _onTick(self, timeToWait: float = 0.0) -> None:
         self._maybe_ask_promises()
@@ -464,7 +475,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self._SyncObj__raftLeader = None
 
     def _SyncObj__generateRaftTimeout(self) -> float:
-        return self._elections.draw_seconds()
+        return self._elections.draw_seconds(library.now())
 
     # Changes of the voters (voter_changes.Leader)
 

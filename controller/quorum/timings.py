@@ -13,7 +13,7 @@ class Timings:
     Election times are well above the p99 of a journal sync while brokers write 150 MB/s to the same
     disk. A leader that hears from no majority for `leader_fallback_ms` steps down. It can therefore
     lead for that long after its successor was elected, which is why every call of a controller
-    carries the term.
+    carries the term. Election and fallback times grow where heartbeats are usually late.
     """
 
     election_min_ms: int = 300

@@ -238,3 +238,30 @@ def test_a_promise_that_comes_after_a_leader_was_heard_begins_no_election(clock:
     )
     voter.running.turn()
     assert voter.running.raftCurrentTerm == term
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_slow_voters_keep_their_leader_and_are_quick_again_later(clock: Clock, seed: int) -> None:
+    simulation = Simulation(clock, seed=seed)
+    leader = simulation.leader()
+    term = leader.running.raftCurrentTerm
+    for seconds in (0.2, 0.2, 0.2, 0.5, 0.5, 1.0, 1.2, 1.2):
+        for slow in ([leader], [one for one in simulation.voters.values() if one is not leader]):
+            simulation.run(0.2)
+            for voter in slow:
+                voter.busy_until = clock.seconds + seconds
+            simulation.run(seconds)
+    simulation.run(75)
+    assert leader.running.is_leading()
+    assert leader.running.raftCurrentTerm == term
+    simulation.isolate(leader.voter_id)
+    simulation.run_until(lambda: simulation.ready_leader() not in (None, leader), 1.5)
+
+
+def test_late_heartbeats_do_not_delay_the_successor_of_a_dead_leader() -> None:
+    elections = Elections(1, 0.3, 0.6, random.Random(1))
+    elections.note_delay(0.5, 0)
+    elections.note_delay(0.5, 0)
+    assert elections.draw_seconds(0) >= 3
+    elections.lose_leader(0.03, 0.13)
+    assert elections.draw_seconds(0) <= 0.6
