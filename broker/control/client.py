@@ -228,6 +228,7 @@ class ControllerClient:
             heartbeat_ms=self._settings.heartbeat_ms,
             silence_ms=self._settings.silence_ms,
             is_ready=lambda: self._ready is None or self._ready.is_set(),
+            has_successor=lambda: self._locator.has_successor(controller),
         )
         try:
             return await self._session.run()

@@ -82,20 +82,41 @@ class Locator:
         """
         for address in [*self._channels]:
             self._maybe_retire(address)
+        return await self._find(controller_epoch_min)
+
+    async def has_successor(self, controller: ActiveController) -> bool:
+        """Ask the other controllers until one is active with a higher epoch. False if they cannot
+        be asked. The channel to `controller` stays open for its session."""
+        if not self._addresses(but=controller.address):
+            return False
+        try:
+            await self._find(controller.controller_epoch + 1, but=controller.address)
+        except ConfigError:
+            return False  # no reason to stop a broker that has a session
+        return True
+
+    def _addresses(self, but: str | None) -> list[str]:
+        known = dict.fromkeys((*self._settings.controllers, *self._told))
+        return [address for address in known if address != but]
+
+    async def _find(self, controller_epoch_min: int, but: str | None = None) -> ActiveController:
+        addresses = self._addresses(but)
         now = asyncio.get_running_loop().time
         warn_at = now() + WARN_SECONDS
         asked: dict[str, asyncio.Task[ActiveController | None]] = {}
         try:
             while True:
-                for address in dict.fromkeys((*self._settings.controllers, *self._told)):
+                addresses = self._addresses(but) or addresses
+                for address in addresses:
                     if address not in asked:
-                        asked[address] = asyncio.create_task(self._ask(address))
+                        asked[address] = asyncio.create_task(
+                            self._ask(address, controller_epoch_min)
+                        )
                 await asyncio.wait(asked.values(), return_when=asyncio.FIRST_COMPLETED)
                 for address, task in [*asked.items()]:
                     if task.done():
                         del asked[address]
-                        found = task.result()
-                        if found is not None and found.controller_epoch >= controller_epoch_min:
+                        if (found := task.result()) is not None:
                             return found
                 if now() >= warn_at:
                     warn_at = now() + WARN_SECONDS
@@ -117,7 +138,7 @@ class Locator:
             await channel.close()
         await self._retired.close()
 
-    async def _ask(self, address: str) -> ActiveController | None:
+    async def _ask(self, address: str, controller_epoch_min: int) -> ActiveController | None:
         """Ask one controller. If it is not active or does not respond, pause and return None."""
         stub = self._stub(address)
         try:
@@ -137,7 +158,7 @@ class Locator:
             )
         if answer.controllers:
             self._told = tuple(answer.controllers[:TOLD_MAX])
-        if not answer.active:
+        if not answer.active or answer.controller_epoch < controller_epoch_min:
             await asyncio.sleep(self.pause_s())
             return None
         return ActiveController(

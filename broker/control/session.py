@@ -1,6 +1,10 @@
 """A session with the active controller: the broker sends heartbeats and receives metadata.
 
 The messages are described in proto/control.proto.
+
+A controller whose machine falls silent cannot report that the quorum has replaced it. While a
+response is overdue, the broker therefore looks for a successor. It keeps the session until it finds
+one, because the controller may only be slow.
 """
 
 from __future__ import annotations
@@ -8,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import grpc.aio
@@ -27,6 +31,8 @@ logger = logging.getLogger(__name__)
 Call = grpc.aio.StreamStreamCall[pb.SessionRequest, pb.SessionResponse]
 RECORDS_MAX: Final = 10_000_000
 """Records in one change or snapshot. If a controller sends more, the broker ends the session."""
+OVERDUE_MS: Final = 250
+"""The response to a heartbeat is overdue if it is this late."""
 
 
 class MetadataReceiver:
@@ -73,7 +79,8 @@ class MetadataReceiver:
 
 
 class ControlSession:
-    """See the module. `run` returns when the stream ends."""
+    """See the module. `run` returns when the stream ends. `has_successor` returns True once a
+    controller with a higher controller epoch is active."""
 
     def __init__(
         self,
@@ -86,6 +93,7 @@ class ControlSession:
         heartbeat_ms: int,
         silence_ms: int,
         is_ready: Callable[[], bool],
+        has_successor: Callable[[], Awaitable[bool]],
     ) -> None:
         self._controller = controller
         self._cache = cache
@@ -95,6 +103,8 @@ class ControlSession:
         self._heartbeat_ms = heartbeat_ms
         self._silence_ms = silence_ms
         self._is_ready = is_ready
+        self._has_successor = has_successor
+        self._is_replaced = False
         self._beat_now = asyncio.Event()
         self.caught_up = False
         """Whether the cache has everything that the controller had when the session began."""
@@ -113,7 +123,7 @@ class ControlSession:
         async with asyncio.TaskGroup() as group:
             writer = group.create_task(self._write(call))
             try:
-                return await self._read(call)
+                return await self._read(call, group)
             finally:
                 writer.cancel()
                 call.cancel()
@@ -140,13 +150,19 @@ class ControlSession:
                     async with asyncio.timeout(self._heartbeat_ms / 1000):
                         await self._beat_now.wait()
 
-    async def _read(self, call: Call) -> ProtocolError:
+    async def _read(self, call: Call, group: asyncio.TaskGroup) -> ProtocolError:
         receiver = MetadataReceiver(self._cache)
         while True:
             try:
-                async with asyncio.timeout(self._silence_ms / 1000):
-                    message = await call.read()
+                async with asyncio.timeout(self._silence_ms / 1000) as waiting:
+                    search = group.create_task(self._end_if_replaced(waiting))
+                    try:
+                        message = await call.read()
+                    finally:
+                        search.cancel()
             except TimeoutError:
+                if self._is_replaced:
+                    return ProtocolError(ErrorCode.NOT_CONTROLLER, "another controller is active")
                 return _lost(f"the controller was silent for {self._silence_ms} ms")
             except grpc.aio.AioRpcError as error:
                 return _lost(f"{error.code().name}: {error.details()}")
@@ -160,6 +176,13 @@ class ControlSession:
                 self.caught_up = self.caught_up or not message.more
             except ProtocolError as error:
                 return error
+
+    async def _end_if_replaced(self, waiting: asyncio.Timeout) -> None:
+        """End the wait for a message if the message is overdue and the controller is replaced."""
+        await asyncio.sleep((self._heartbeat_ms + OVERDUE_MS) / 1000)
+        if await self._has_successor() and not waiting.expired():
+            self._is_replaced = True
+            waiting.reschedule(0)
 
 
 def _lost(message: str) -> ProtocolError:

@@ -130,3 +130,20 @@ def test_voters_that_were_added_are_asked_too() -> None:
         assert (await locator("old", old=old, new=new).find(0)).node_id == 4
 
     asyncio.run(test())
+
+
+def test_a_successor_is_another_controller_with_a_higher_epoch() -> None:
+    async def test() -> None:
+        old, new = FakeController(1, epoch=4), FakeController(2, epoch=3)
+        where = locator(a=old, b=new)
+        search = asyncio.ensure_future(where.has_successor(await where.find(4)))
+        while new.asked < 4:  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+        assert not search.done()
+        new.epoch = 5
+        assert await search
+        assert old.asked == 1
+        alone = locator(a=old)
+        assert not await alone.has_successor(await alone.find(0))
+
+    asyncio.run(test())

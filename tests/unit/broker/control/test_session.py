@@ -81,6 +81,8 @@ class Harness:
         controller = FakeController()
         stub = control_pb2_grpc.ControlStub(controller)  # type: ignore[call-overload]
         self.ready = False
+        self.searching = asyncio.Event()
+        self.replaced = asyncio.Event()
         self.session = ControlSession(
             ActiveController(1, 1, "a", stub, asyncio.Event()),
             self.cache,
@@ -90,9 +92,17 @@ class Harness:
             heartbeat_ms=heartbeat_ms,
             silence_ms=silence_ms,
             is_ready=lambda: self.ready,
+            has_successor=self._has_successor,
         )
         self.running = asyncio.ensure_future(self.session.run())
         self._sessions = controller.sessions
+
+    async def _has_successor(self) -> bool:
+        self.searching.set()
+        try:
+            return await self.replaced.wait()
+        finally:
+            self.searching.clear()
 
     async def call(self) -> FakeCall:
         return await self._sessions.get()
@@ -195,5 +205,20 @@ def test_records_of_a_newer_version_stop_the_node() -> None:
         with pytest.raises(ExceptionGroup) as error:
             await harness.running
         assert error.group_contains(DecodeError)
+
+    run(test)
+
+
+def test_an_overdue_controller_is_left_only_for_a_successor() -> None:
+    async def test() -> None:
+        harness = Harness(silence_ms=60_000)
+        call = await harness.call()
+        await harness.searching.wait()
+        call.tell(controller_epoch=1, offset=0)
+        while harness.searching.is_set():  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        assert not harness.running.done()
+        harness.replaced.set()
+        assert (await harness.running).code == ErrorCode.NOT_CONTROLLER
 
     run(test)
