@@ -109,7 +109,7 @@ def fail_over(measures: list[Measure], kills: int, pauses: int) -> None:
     admin = Measure("kill -9 of the active controller → next admin call", "s", True, "2 s")
     both = Measure("kill -9 of a process that is both → next acknowledged write", "s", True, "2 s")
     gap = Measure("longest gap between acknowledgements of these", "s", True)
-    fenced = Measure("SIGSTOP of the active controller, a leader → fenced", "s", True, "lease: 3 s")
+    fenced = Measure("SIGSTOP of the active controller, a leader → fenced", "s", True, "2 s")
     written = Measure("the same → next acknowledged write", "s", True)
     rejoined = Measure("SIGCONT after 30 s → a member and in sync", "s", True)
     with Cluster(brokers=3) as cluster:

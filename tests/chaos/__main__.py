@@ -29,6 +29,7 @@ from tests.chaos.hosts import (
     faketime_library,
 )
 from tests.chaos.namespaces import CLIENTS, Network, missing_tools
+from tests.chaos.overload import busy_cores
 from tests.chaos.report import Result, summary, table, write_history
 from tests.chaos.secure import Security, secure_cluster
 
@@ -47,6 +48,7 @@ class Plan:
     rounds_max: int | None
     churn: bool
     secure: bool
+    load: int
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -72,13 +74,23 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(shown, file=sys.stderr if options.json else sys.stdout, flush=True)
 
     again = f"make chaos MINUTES={seconds / 60:g} SEED={seed}{' SECURE=1' * options.secure}"
+    if options.load:
+        again += f" LOAD={options.load}"
+    if options.kinds is not None:
+        again += f" KINDS='{options.kinds}'"
     if hosted and options.kinds is None and (left_out := KINDS.keys() - set(kinds)):
         say(f"left out here: {', '.join(sorted(left_out))}")
     say(f"seed {seed}, {seconds:.0f} s, {'namespaces' if hosted else 'loopback'}; again: {again}")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     run = _run_hosted if hosted else _run_on_loopback
     plan = Plan(
-        seed, seconds, kinds, options.rounds, churn=not options.no_churn, secure=options.secure
+        seed,
+        seconds,
+        kinds,
+        options.rounds,
+        churn=not options.no_churn,
+        secure=options.secure,
+        load=options.load,
     )
     result = run(folder, plan, say)
     say(f"the end\n{table(result.rows)}\n{summary(result)}")
@@ -97,7 +109,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seconds", type=float, default=None, help="in place of --minutes")
     parser.add_argument("--rounds", type=int, default=None, help="end after so many in any case")
     parser.add_argument("--seed", type=int, default=None)
-    parser.add_argument("--kinds", default=None, help="comma-separated; default: all that fit")
+    parser.add_argument("--kinds", default=None, help="comma-separated, or none; default: all")
+    parser.add_argument("--load", type=int, default=0, help="busy processes for each core")
     parser.add_argument("--network", choices=("auto", "namespaces", "loopback"), default="auto")
     parser.add_argument("--clock", action="store_true", help="with a clock that jumps: slower")
     parser.add_argument("--secure", action="store_true", help="with TLS, passwords and rights")
@@ -108,6 +121,8 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _kinds(options: argparse.Namespace, seconds: float, *, hosted: bool, folder: Path) -> list[str]:
+    if options.kinds == "none":
+        return []
     if options.kinds is not None:
         return [name.strip() for name in options.kinds.split(",")]
     return [
@@ -161,8 +176,10 @@ def _run(
     campaign = Campaign(
         cluster, plan.seed, churn=plan.churn, network=network, connect=connect, say=say
     )
-    with security or contextlib.nullcontext():
+    with security or contextlib.nullcontext(), busy_cores(plan.load):
         result = campaign.run(plan.seconds, plan.kinds, plan.rounds_max)
+    if plan.load and result.fenced_unharmed:
+        result.failure = result.failure or "a broker was fenced although it was only slow"
     if security is not None:
         say(f"all certificates were replaced {security.renewals} times")
     topics = list(campaign.topics.values())

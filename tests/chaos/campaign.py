@@ -20,9 +20,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import os
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
 from ottla.client.admin import Admin
@@ -38,6 +39,7 @@ from tests.chaos.faults import KINDS
 from tests.chaos.group import READER, Group
 from tests.chaos.history import Place, TopicHistory
 from tests.chaos.namespaces import Network
+from tests.chaos.overload import expired_leases, unharmed
 from tests.chaos.replicas import compare, verify
 from tests.chaos.report import Result, rows_of, told_by_logs
 from tests.chaos.scene import Scene
@@ -55,6 +57,7 @@ WRITTEN_SECONDS_MAX = 30.0
 IN_SYNC_SECONDS_MAX = 60.0
 READ_SECONDS_MAX = 40.0
 SLACK_MAX = 4.0
+CALM_ROUND_SECONDS = 10.0
 OPEN_PARTITIONS_SHOWN = 5
 _KEYS_APART = 1_000
 
@@ -104,7 +107,7 @@ class Campaign:
         """Readers that have to see every record."""
         self._producers: list[Producer] = []
         self._readers: list[Reader] = []
-        self._slack_max = 1.0
+        self._load_max = 1.0
 
     def run(self, seconds: float, kinds: Sequence[str], rounds_max: int | None = None) -> Result:
         """Rounds until the time is over, or so many. Nothing is raised for what the cluster does:
@@ -131,18 +134,27 @@ class Campaign:
         return result
 
     def _break(self, result: Result, kinds: Sequence[str], rounds_max: int | None) -> None:
-        """What happens to the cluster under load."""
+        """What happens to the cluster under load. Without kinds, rounds have no faults."""
         began_at = time.monotonic()
-        for steps in rounds(self._seed, [KINDS[name].plan(name) for name in kinds]):
+        plans = [KINDS[name].plan(name) for name in kinds]
+        seen: Counter[int] = Counter()
+        for steps in rounds(self._seed, plans) if plans else itertools.repeat(()):
             if time.monotonic() - began_at > result.seconds or result.rounds == rounds_max:
                 break
             result.rounds += 1
             self._say(f"round {result.rounds}, {self._acknowledged():,} acknowledged")
             injuries = self.driver.play(steps)
+            if not steps:
+                time.sleep(CALM_ROUND_SECONDS)
             took = self._settle(f"round {result.rounds}")
             for injury in injuries:
                 injury.whole_at = time.monotonic()
             self._say(f"  whole again after {took:.1f} s")
+            expired = expired_leases(map(self._cluster.log, self._cluster.node_ids))
+            for broker in unharmed(expired - seen, injuries):
+                result.fenced_unharmed += 1
+                self._say(f"  broker {broker} was fenced without a fault")
+            seen = expired
 
     def _revive(self) -> None:
         """After a failure: what can be told of the history is told by nodes that run."""
@@ -179,9 +191,9 @@ class Campaign:
 
     def _slack(self) -> float:
         """How much longer than on an idle machine things may take now."""
-        slack = min(SLACK_MAX, max(1.0, os.getloadavg()[0] / (os.cpu_count() or 1)))
-        self._slack_max = max(self._slack_max, slack)
-        return slack
+        load = max(1.0, os.getloadavg()[0] / (os.cpu_count() or 1))
+        self._load_max = max(self._load_max, load)
+        return min(SLACK_MAX, load)
 
     def _settle(self, after: str) -> float:
         """Wait until everything is whole; the seconds that took."""
@@ -247,7 +259,9 @@ class Campaign:
                 gap.began_at,
             )
             for place in patient
-            for gap in gaps(times[place], self.driver.injuries, slack=self._slack_max)
+            for gap in gaps(
+                times[place], self.driver.injuries, slack=min(SLACK_MAX, self._load_max)
+            )
             if gap.is_too_long
         ]
         result.rows = rows_of(self.driver.injuries, times, patient, result.violations)
@@ -257,7 +271,7 @@ class Campaign:
         result.commits = sum(c.is_acknowledged for c in self.group.history.commits)
         result.assignments = self.group.history.assignments
         result.skipped = self.driver.skipped
-        result.load = self._slack_max
+        result.load = self._load_max
         if self._churn is not None:
             result.topics_churned = self._churn.changes
         result.logs = told_by_logs([self._cluster.log(n) for n in self._cluster.node_ids])

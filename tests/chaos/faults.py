@@ -9,7 +9,7 @@ well, and where it comes from:
 
    2–5  nothing is away: clients connect again
     10  a dead process is fenced within a second; election, and clients that find the new leader
-    15  a silent one when its lease of 3 s ends; clients give up a silent connection after 5 s
+    15  a silent one when its lease expires; clients give up a silent connection after 5 s
     25  a silent follower leaves the ISR after replica.lag.time.max.ms (5 s); the way there, over a
         connection that works in one direction, is found dead by time-outs of gRPC and clients
 

@@ -23,6 +23,7 @@ from tests.chaos.history import (
     TopicHistory,
     key_and_number,
 )
+from tests.chaos.overload import expired_leases
 
 
 @dataclass
@@ -54,6 +55,8 @@ class Result:
     skipped: int = 0
     topics_churned: int = 0
     load: float = 1.0
+    fenced_unharmed: int = 0
+    """How often the lease of a broker expired although no fault concerned the broker."""
     rows: dict[str, Row] = field(default_factory=dict)
     violations: list[Violation] = field(default_factory=list)
     failure: str | None = None
@@ -123,7 +126,7 @@ def summary(result: Result) -> str:
         f"acknowledged, {result.read:,} read; {result.commits:,} commits in {result.assignments} "
         f"assignments; {result.topics_churned} topics made, grown or deleted; load at most "
         f"{result.load:.1f} a core",
-        result.logs,
+        f"{result.logs}; {result.fenced_unharmed} times a broker was fenced without a fault",
     ]
     if result.is_clean:
         lines.append("nothing lost, moved, duplicated, reordered, phantom or unavailable too long")
@@ -143,7 +146,7 @@ def told_by_logs(logs: Sequence[str]) -> str:
     return (
         f"{text.count('active controller, epoch')} times a controller took office; fenced "
         f"{text.count('is dead: fence it')} times as dead and "
-        f"{text.count('sent no heartbeat: fence it')} times by lease; "
+        f"{expired_leases(logs).total()} times by lease; "
         f"{len(stalls)} stalls of a loop, the longest {max(stalls, default=0)} ms"
     )
 

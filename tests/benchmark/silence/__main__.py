@@ -1,0 +1,126 @@
+"""`make bench-silence`: how long writes stand still when one of three nodes falls silent.
+
+Each node is broker and controller, has default settings, and leads one of three partitions. A
+figure is the longest gap between two acknowledgements of a partition. Needs root, because the nodes
+run in network namespaces.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import logging
+import random
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from tests.benchmark.measure import Measure, print_table
+from tests.benchmark.silence.probes import CLIENTS, PARTITIONS, TOPIC, Probe
+from tests.chaos import namespaces
+from tests.chaos.availability import longest_gap
+from tests.chaos.hosts import HostedCluster
+from tests.chaos.namespaces import Drop, Network, cut_off
+from tests.chaos.report import told_by_logs
+from tests.support.topics import create_topic
+
+FAULT_SECONDS_MIN = 4.0
+WAIT_SECONDS_MAX = 120.0
+FAULTS = (
+    "paused broker",
+    "isolated broker",
+    "paused controller",
+    "isolated controller",
+    "cut broker to controller",
+    "cut controller to broker",
+    "cut broker to broker",
+)
+"""The "controller" is the node with the active controller. A cut drops one direction."""
+
+
+@contextlib.contextmanager
+def harm(fault: str, cluster: HostedCluster, network: Network) -> Iterator[int]:
+    """Yields the node that the cluster has to do without."""
+    controller = cluster.controller()
+    broker, other = random.sample([node for node in cluster.node_ids if node != controller], 2)
+    victim = controller if fault in ("paused controller", "isolated controller") else broker
+    if fault.startswith("paused"):
+        cluster.pause(victim)
+        yield victim
+        cluster.resume(victim)
+        return
+    cuts = {
+        "cut broker to controller": (Drop(broker, controller),),
+        "cut controller to broker": (Drop(controller, broker),),
+        "cut broker to broker": (Drop(broker, other),),
+    }
+    network.set_fault(fault, cuts.get(fault, cut_off(victim)))
+    yield victim
+    network.heal(fault)
+
+
+def wait(is_so: Callable[[], bool], what: str) -> None:
+    deadline = time.monotonic() + WAIT_SECONDS_MAX
+    while not is_so():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"not within {WAIT_SECONDS_MAX:.0f} s: {what}")
+        time.sleep(0.2)
+
+
+def wait_written(probes: list[Probe], since: float) -> None:
+    for probe in probes:
+        wait(lambda probe=probe: probe.has_written_since(since), f"{probe.client} writes")
+
+
+def try_fault(
+    fault: str, cluster: HostedCluster, network: Network, probes: list[Probe]
+) -> Iterator[tuple[str, float]]:
+    """The gaps of one try, each with the name of its measure."""
+
+    def leaders() -> list[int]:
+        return [cluster.leader(TOPIC, index) for index in range(PARTITIONS)]
+
+    cluster.wait_in_sync(TOPIC)
+    wait(lambda: len(set(leaders())) == PARTITIONS, "the preferred leaders are back")
+    led_by = leaders()
+    wait_written(probes, time.monotonic() + 1 + random.random())  # out of step with heartbeats
+    with harm(fault, cluster, network) as victim:
+        began_at = time.monotonic()
+        wait_written(probes, began_at + FAULT_SECONDS_MIN)
+        window = (began_at, time.monotonic())
+    for probe in probes:
+        gaps = [longest_gap(times, window) for times in probe.times]
+        yield f"{probe.client}, {fault}, as leader", gaps.pop(led_by.index(victim))
+        yield f"{probe.client}, {fault}, as follower", max(gaps)
+    cluster.wait_serving(victim)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--tries", type=int, default=5)
+    parser.add_argument("--only", default=",".join(FAULTS), help="faults, with commas between")
+    parser.add_argument("--clients", default=",".join(CLIENTS))
+    options = parser.parse_args()
+    faults, clients = options.only.split(","), options.clients.split(",")
+    if unknown := (set(faults) - set(FAULTS)) | (set(clients) - set(CLIENTS)):
+        parser.error(f"there is no {', '.join(sorted(unknown))}")
+    logging.disable()  # the clients report every time-out
+    measures: dict[str, Measure] = {}
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-silence-")))
+        network = stack.enter_context(Network(3, folder))
+        network.enter(namespaces.CLIENTS)
+        cluster = stack.enter_context(HostedCluster(network, folder, {}))
+        create_topic(cluster.bootstrap, TOPIC, PARTITIONS)
+        probes = [stack.enter_context(Probe(client, cluster.bootstrap)) for client in clients]
+        for fault in faults * options.tries:
+            for name, seconds in try_fault(fault, cluster, network, probes):
+                print(f"  {name}: {seconds:.2f} s", flush=True)
+                measures.setdefault(name, Measure(name, "s", True)).values.append(seconds)
+        print(told_by_logs([cluster.log(node) for node in cluster.node_ids]))
+    print_table([measures[name] for name in sorted(measures)])
+
+
+if __name__ == "__main__":
+    main()
