@@ -1,4 +1,4 @@
-"""Dials a broker to find out whether it is dead or only silent.
+"""Dials a broker to find out whether it is dead, silent or running.
 
 When a process dies, its kernel refuses connections at once. A refused connection is therefore
 enough proof to fence the broker without waiting for the lease. Anything else (silence, no route, a
@@ -8,11 +8,14 @@ connection) proves nothing.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Coroutine
 from typing import Final, TypeAlias
 
 Refuses: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
 """Whether (host, port) refuses connections."""
+Responds: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
+"""Whether a running process serves (host, port)."""
 
 REDIAL_PAUSES_MS: Final = (0, 20, 80, 200, 400)
 """The pause before each attempt. A process that dies may accept connections for a moment after its
@@ -34,3 +37,20 @@ def refuses(timeout_ms: int) -> Refuses:
         return False
 
     return dial
+
+
+async def responds(host: str, port: int) -> bool:
+    """Whether a process serves (host, port). Waits until it is cancelled if the peer is silent.
+
+    The kernel of a paused process accepts a connection too. Only a running process sends something,
+    or closes the connection after the caller has closed its own half.
+    """
+    try:
+        reader, writer = await asyncio.open_connection(host, port)
+    except OSError:
+        return False
+    with contextlib.closing(writer), contextlib.suppress(OSError):
+        if not writer.is_closing():
+            writer.write_eof()
+        await reader.read(1)
+    return True

@@ -1,51 +1,148 @@
-"""Tracks which brokers have sent a message recently. Pure: callers pass in `now_ms`.
+"""Decides which brokers have failed without a word. Pure: callers pass in `now_ms`.
 
-A lease expires `lease_ms` after the broker's last message. Time in which this process itself stood
-still does not count, because messages from that time may still be unread in its sockets.
+A broker shows two signs of life, and its lease expires if either is missing:
+
+    heartbeats           come from its event loop    missing for `lease_ms`: the broker is stuck
+    responses to pings   come from gRPC's threads    missing for `ping_ms`: its machine is silent
+
+A broker with a busy event loop still responds to pings. `ping_ms` can therefore be much shorter
+than `lease_ms`.
+
+Both times grow with the usual delay of the broker and of this process (usual_delay.py), up to
+LONGER_MAX leases. Time in which this process itself stood still does not count, because messages
+from that time may still be unread in its sockets.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections import defaultdict
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Final
+
+from controller.usual_delay import UsualDelay
+
+PING_AFTER_MS: Final = 250
+"""A broker is pinged after this time without a sign of life."""
+LONGER_MAX: Final = 3
+"""Three default leases are Kafka's session time-out of 9 s."""
+
+
+class Expiry(Enum):
+    """Why a lease expired, in the words of the log."""
+
+    NO_HEARTBEAT = "sent no heartbeat"
+    NO_PONG = "is silent"
 
 
 @dataclass(slots=True)
 class _Lease:
     broker_epoch: int
-    deadline_ms: int
+    renewed_at_ms: int
+    alive_at_ms: int
+    """The last heartbeat or response to a ping."""
+    pinged_at_ms: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Delays:
+    of_heartbeats: UsualDelay = field(default_factory=UsualDelay)
+    of_pongs: UsualDelay = field(default_factory=UsualDelay)
 
 
 class Leases:
-    """One lease per broker, for one incarnation of it."""
+    """One lease per broker, for one incarnation of it. A heartbeat is due every `heartbeat_ms`."""
 
-    def __init__(self, lease_ms: int) -> None:
+    def __init__(self, lease_ms: int, *, ping_ms: int, heartbeat_ms: int) -> None:
         self._lease_ms = lease_ms
+        self._ping_ms = ping_ms
+        self._heartbeat_ms = heartbeat_ms
         self._leases: dict[int, _Lease] = {}
+        self._delays: defaultdict[int, _Delays] = defaultdict(_Delays)
+        """They outlive a lease, so that a slow broker is not fenced again and again."""
+        self._own_delay = UsualDelay()
 
     def renew(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """Renew the lease after a message. Messages of an older incarnation do not count."""
         lease = self._leases.get(broker_id)
-        if lease is None or lease.broker_epoch < broker_epoch:
-            self._leases[broker_id] = _Lease(broker_epoch, now_ms + self._lease_ms)
-        elif lease.broker_epoch == broker_epoch:
-            lease.deadline_ms = now_ms + self._lease_ms
+        if lease is not None and lease.broker_epoch > broker_epoch:
+            return
+        if lease is not None and lease.broker_epoch == broker_epoch:
+            late_ms = now_ms - lease.renewed_at_ms - self._heartbeat_ms
+            self._delays[broker_id].of_heartbeats.note(late_ms, now_ms)
+            self.pong(broker_id, broker_epoch, now_ms)
+        self._leases[broker_id] = _Lease(broker_epoch, now_ms, now_ms)
 
     def end(self, broker_id: int) -> None:
         """Remove the lease of a broker that is fenced."""
         self._leases.pop(broker_id, None)
 
+    def forget(self, broker_id: int) -> None:
+        """Remove all that is known about a broker that was unregistered."""
+        self.end(broker_id)
+        self._delays.pop(broker_id, None)
+
     def clear(self) -> None:
         self._leases.clear()
 
-    def extend(self, by_ms: int) -> None:
+    # ---- pings
+
+    def due_for_ping(self, now_ms: int) -> list[int]:
+        """The brokers to ping. Each has at most one ping without a response."""
+        return [
+            broker_id
+            for broker_id, lease in self._leases.items()
+            if lease.pinged_at_ms is None and now_ms - lease.alive_at_ms >= PING_AFTER_MS
+        ]
+
+    def ping(self, broker_id: int, now_ms: int) -> None:
+        """The broker was pinged, and must respond."""
+        if (lease := self._leases.get(broker_id)) is not None:
+            lease.pinged_at_ms = now_ms
+
+    def pong(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
+        """The broker responded to a ping."""
+        lease = self._leases.get(broker_id)
+        if lease is None or lease.broker_epoch != broker_epoch or lease.pinged_at_ms is None:
+            return
+        self._delays[broker_id].of_pongs.note(now_ms - lease.pinged_at_ms, now_ms)
+        lease.pinged_at_ms = None
+        lease.alive_at_ms = now_ms
+
+    def cancel_ping(self, broker_id: int) -> None:
+        """The connection has ended, so even a live broker cannot respond."""
+        if (lease := self._leases.get(broker_id)) is not None:
+            lease.pinged_at_ms = None
+
+    # ---- time
+
+    def note_own_delay(self, delay_ms: int, now_ms: int) -> None:
+        """This process was `delay_ms` late. Brokers often share its machine, or its load."""
+        if delay_ms < self._lease_ms:
+            self._own_delay.note(delay_ms, now_ms)
+
+    def extend(self, by_ms: int, now_ms: int) -> None:
         """Extend all leases, because this process stood still for `by_ms`."""
         for lease in self._leases.values():
-            lease.deadline_ms += by_ms
+            lease.renewed_at_ms = min(lease.renewed_at_ms + by_ms, now_ms)
+            if lease.pinged_at_ms is not None:
+                lease.pinged_at_ms = min(lease.pinged_at_ms + by_ms, now_ms)
 
-    def expired(self, now_ms: int) -> list[tuple[int, int]]:
-        """(broker id, broker epoch) of the expired leases. They stay until `end`."""
-        return [
-            (broker_id, lease.broker_epoch)
-            for broker_id, lease in self._leases.items()
-            if lease.deadline_ms <= now_ms
-        ]
+    def expired(self, now_ms: int) -> list[tuple[int, int, Expiry]]:
+        """(broker id, broker epoch, why) of the expired leases. They stay until `end`."""
+        found = []
+        for broker_id, lease in self._leases.items():
+            delays = self._delays[broker_id]
+            if self._is_over(lease.renewed_at_ms, self._lease_ms, delays.of_heartbeats, now_ms):
+                found.append((broker_id, lease.broker_epoch, Expiry.NO_HEARTBEAT))
+            elif self._is_over(lease.pinged_at_ms, self._ping_ms, delays.of_pongs, now_ms):
+                found.append((broker_id, lease.broker_epoch, Expiry.NO_PONG))
+        return found
+
+    def _is_over(self, since_ms: int | None, least_ms: int, delay: UsualDelay, now_ms: int) -> bool:
+        if since_ms is None or now_ms - since_ms < least_ms:
+            return False
+        return all(
+            now_ms - since_ms >= one.timeout_ms(now_ms, least_ms, LONGER_MAX * self._lease_ms)
+            for one in (delay, self._own_delay)
+        )

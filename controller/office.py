@@ -4,6 +4,7 @@ A new active controller first commits a command with the Raft term as its contro
 this command is applied, the controller decides nothing. It then gives every live broker a fresh
 lease and dials it (SAFETY.md, rule 12). From then on it reacts to these events:
 
+    a broker is quiet for a moment    → ping it
     a lease expires                   → fence the broker
     a stream is reset                 → dial the broker; if it refuses, fence it, else wait for the
                                         lease to expire
@@ -18,14 +19,16 @@ the same when it is applied.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
 from typing import Final
 
-from controller.fencing import REDIAL_PAUSES_MS, Refuses
+from controller.fencing import REDIAL_PAUSES_MS, Refuses, Responds
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage, Signal
-from controller.leases import Leases
+from controller.leases import LONGER_MAX, Leases
 from controller.quorum.metadata_log import (
     Leadership,
     MetadataLog,
@@ -62,6 +65,7 @@ class Office:
         settings: ControllerSettings,
         clock: Clock,
         refuses: Refuses,
+        responds: Responds,
         voter_levels: Callable[[], Mapping[int, int | None]] = dict,
         first_users: Sequence[pb.ScramCredentialRecord] = (),
     ) -> None:
@@ -76,9 +80,12 @@ class Office:
         self._settings = settings
         self._clock = clock
         self._refuses = refuses
+        self._responds = responds
         self._voter_levels = voter_levels
         self._first_users = first_users
-        self._leases = Leases(settings.lease_ms)
+        self._leases = Leases(
+            settings.lease_ms, ping_ms=settings.ping_ms, heartbeat_ms=settings.heartbeat_ms
+        )
         self._leadership = Leadership(None, 0, False)
         self._leadership_changed = asyncio.Event()
         self._must_reach: dict[int, int] = {}
@@ -137,6 +144,7 @@ class Office:
     async def _take_office(self, term: int) -> None:
         """Commit the controller epoch, then become active. Ends early if this node loses the
         leadership."""
+        predecessor_id = self._image.state.controller_id
         is_reported = False
         while self._leads(term):
             if self._cannot_store_first_users():
@@ -163,7 +171,7 @@ class Office:
                 return
             await self._image.wait_index(proposal.index)
             if self._leads(term):
-                self._enter(term)
+                self._enter(term, predecessor_id)
             return
 
     def _office_command(self, term: int) -> pb.Command:
@@ -195,7 +203,7 @@ class Office:
     def _leads(self, term: int) -> bool:
         return self._leadership.is_self and self._leadership.term == term
 
-    def _enter(self, term: int) -> None:
+    def _enter(self, term: int, predecessor_id: int | None) -> None:
         logger.info("active controller, epoch %d", term)
         self.controller_epoch = term
         now_ms = self._clock.now_ms()
@@ -205,7 +213,30 @@ class Office:
             else:
                 self._leases.renew(broker.broker_id, broker.broker_epoch, now_ms)
                 self._spawn(self._fence_if_refused(broker, (0,)))
+                if broker.broker_id == predecessor_id != self._settings.node_id:
+                    self._leases.ping(broker.broker_id, now_ms)
+                    self._spawn(self._ping_by_dialing(broker))
         self.changed.fire()
+
+    # ---- pings
+
+    def _ping(self, broker_id: int, now_ms: int) -> None:
+        """Ping a broker over its session. Without a session, only heartbeats decide."""
+        session = self._sessions.get(broker_id)
+        if session is not None and session.connection is not None:
+            self._leases.ping(broker_id, now_ms)
+            session.connection.ping(partial(self._pong, broker_id, session.broker_epoch))
+
+    async def _ping_by_dialing(self, broker: BrokerRegistration) -> None:
+        """Ping the broker in the process of the previous active controller. The quorum has probably
+        replaced that process for its silence, and then it will begin no session."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LONGER_MAX * self._settings.lease_ms / 1000):
+                if await self._responds(broker.internal_host, broker.internal_port):
+                    self._pong(broker.broker_id, broker.broker_epoch)
+
+    def _pong(self, broker_id: int, broker_epoch: int) -> None:
+        self._leases.pong(broker_id, broker_epoch, self._clock.now_ms())
 
     # ---- events of sessions
 
@@ -232,6 +263,7 @@ class Office:
         """The stream of a broker was reset, and the broker has no newer one."""
         broker = self._image.state.brokers.get(session.broker_id)
         if broker is not None and broker.broker_epoch == session.broker_epoch:
+            self._leases.cancel_ping(broker.broker_id)
             self._spawn(self._fence_if_refused(broker, REDIAL_PAUSES_MS))
 
     def _on_broker(self, broker: BrokerRegistration) -> None:
@@ -255,6 +287,7 @@ class Office:
 
     def _on_removal(self, broker_id: int) -> None:
         """A broker was unregistered. If it is still running, it must stop."""
+        self._leases.forget(broker_id)
         self._must_reach.pop(broker_id, None)
         session = self._sessions.get(broker_id)
         if session is not None:
@@ -320,19 +353,22 @@ class Office:
         start_in(self._group, work)
 
     async def _tick(self) -> None:
-        """Fence the brokers whose leases have expired."""
+        """Ping the quiet brokers, and fence those whose leases have expired."""
         last_ms = self._clock.now_ms()
         while True:
             await asyncio.sleep(TICK_MS / 1000)
             now_ms = self._clock.now_ms()
+            self._leases.note_own_delay(now_ms - last_ms - TICK_MS, now_ms)
             if now_ms - last_ms > STALL_MS:
-                self._leases.extend(now_ms - last_ms)
+                self._leases.extend(now_ms - last_ms, now_ms)
             last_ms = now_ms
             if self.controller_epoch is None:
                 continue
-            for broker_id, broker_epoch in self._leases.expired(now_ms):
+            for broker_id in self._leases.due_for_ping(now_ms):
+                self._ping(broker_id, now_ms)
+            for broker_id, broker_epoch, why in self._leases.expired(now_ms):
                 if broker_id not in self._busy:
-                    self._spawn(self._fence(broker_id, broker_epoch, "sent no heartbeat"))
+                    self._spawn(self._fence(broker_id, broker_epoch, why.value))
 
     async def _restore_preferred_leaders(self) -> None:
         while self._settings.auto_leader_rebalance:

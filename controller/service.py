@@ -21,7 +21,7 @@ from controller.additions import Proposer
 from controller.callers import Caller, check_sender, check_session
 from controller.commands import COMMANDS, Sender, add_to_command, check_bounds
 from controller.expired_tokens import remove_expired_tokens
-from controller.fencing import Refuses, refuses
+from controller.fencing import Refuses, Responds, refuses, responds
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
 from controller.image import MetadataImage
@@ -35,7 +35,7 @@ from controller.quorum.metadata_log import (
     QuorumBusy,
 )
 from controller.rules import LEVEL_MAX, RULES_FEATURE, rules_of
-from controller.sessions import BrokerSession, Sessions
+from controller.sessions import BrokerSession, Connection, Sessions
 from controller.settings import ControllerSettings
 from controller.state_machine import Crossing
 from controller.tasks import single_error
@@ -71,6 +71,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         first_users: Sequence[metadata_pb2.ScramCredentialRecord] = (),
         rng: random.Random | None = None,
         dial: Refuses | None = None,
+        knock: Responds = responds,
     ) -> None:
         self.image = MetadataImage()
         self.sessions = Sessions()
@@ -88,6 +89,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             settings,
             clock,
             dial or refuses(settings.redial_ms),
+            knock,
             self._voter_levels,
             first_users,
         )
@@ -295,6 +297,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         except ProtocolError as error:
             await context.write(self._refusal(error))
             return
+        session.connection = cast(Connection, context)
         try:
             async with asyncio.TaskGroup() as group:
                 reader = group.create_task(self._read(session, context))

@@ -10,8 +10,8 @@ broker notices a silent controller.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator
-from typing import Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, Protocol
 
 from controller.codec import record_message
 from controller.generated import control_pb2 as pb
@@ -24,6 +24,14 @@ CHUNK_BYTES: Final = 256 * 1024
 """Size of the records in one message, plus at most one record. gRPC's default limit is 4 MiB."""
 
 
+class Connection(Protocol):
+    """The connection that carries a session."""
+
+    def ping(self, on_pong: Callable[[], None]) -> None:
+        """Send a ping, and call `on_pong` when the broker's process responds."""
+        ...
+
+
 class BrokerSession:
     """One stream. `applied_offset` and `ready` are the broker's last reported values."""
 
@@ -34,6 +42,7 @@ class BrokerSession:
         self.ready = False
         self.software = FIRST_RELEASE
         """The release that the broker reports when the session begins."""
+        self.connection: Connection | None = None
         self.ended: ProtocolError | None = None
         """Why the session must end. The stream's writer sends this error to the broker."""
         self.wake = asyncio.Event()

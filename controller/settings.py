@@ -9,6 +9,9 @@ from ottla.core.broker_configs import TOPIC_DEFAULTS
 from ottla.core.settings import run_time_setting, setting, value_of
 
 _DAY_MS: Final = 24 * 60 * 60 * 1000
+_LEASE_MS: Final = 3_000
+_PING_MS: Final = 750
+"""TCP can repeat a lost packet twice in this time: after 200 ms and after 600 ms."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,11 +43,14 @@ class ControllerSettings:
     )
     lease_ms: int = setting(
         "broker.session.timeout.ms",
-        3_000,
+        _LEASE_MS,
         "After this time without a heartbeat a broker is fenced, and other brokers lead its "
-        "partitions.",
+        "partitions. Where heartbeats are usually late, the controller waits up to three times as "
+        "long. A broker whose machine is silent is fenced within a second, unless this setting is "
+        "above its default.",
         minimum=100,
     )
+    heartbeat_ms: int = value_of("broker.heartbeat.interval.ms", 500)
     token_lifetime_ms_max: int = setting(
         "delegation.token.max.lifetime.ms",
         7 * _DAY_MS,
@@ -70,3 +76,9 @@ class ControllerSettings:
     """How long a response waits until every live broker has applied a change."""
     redial_ms: int = 500
     """Time limit for one attempt to reach a broker whose stream was reset."""
+
+    @property
+    def ping_ms(self) -> int:
+        """How long a broker may take at least to respond to a ping. An operator who raises the
+        lease wants pauses of that length to be tolerated."""
+        return self.lease_ms if self.lease_ms > _LEASE_MS else _PING_MS

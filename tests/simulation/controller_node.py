@@ -93,6 +93,7 @@ class ControllerNode:
             voters=self._quorum,  # type: ignore[arg-type]
             rng=random.Random(self._chance.getrandbits(64)),
             dial=self._refuses,
+            knock=lambda host, port: self._network.responds(host),
         )
         self.running = process.spawn(self.service.run())
 

@@ -298,6 +298,20 @@ class Network:
         await asyncio.sleep(2 * self.delay(caller.host, host))
         return target.powered and not target.listening
 
+    async def responds(self, host: str) -> bool:
+        """Whether the process on `host` responds to a ping. A pause or a cut delays it."""
+        caller = PROCESS.get()
+        assert caller is not None
+        process = self.hosts[host].process
+        while self.is_cut(caller.host, host) or self.is_cut(host, caller.host):  # noqa: ASYNC110
+            await asyncio.sleep(0.2)
+        if process is None or not process.alive:
+            return False
+        ran = asyncio.Event()
+        self.loop.call_soon(ran.set, context=process.context)
+        await ran.wait()
+        return True
+
 
 async def _serve(listener: Listener, kind: str, request: Any) -> Any:
     return await listener.serve(kind, request)

@@ -121,6 +121,16 @@ class SessionContext(PlaintextCaller):
         except Closed:
             raise asyncio.CancelledError from None
 
+    def ping(self, on_pong: Callable[[], None]) -> None:
+        end = self._end
+
+        async def exchange() -> None:
+            if await end.stream.network.responds(end.peer.host) and not end.peer.dead:
+                on_pong()
+
+        assert end.owner is not None
+        end.owner.spawn(exchange())
+
     def peer(self) -> str:
         return "simulated"
 

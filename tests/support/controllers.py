@@ -36,6 +36,7 @@ class OfficeHarness:
         self.quorum = MemoryQuorum()
         self.clock = ManualClock()
         self.dead: set[int] = set()
+        self.silent: set[int] = set()
         self.dialed: list[int] = []
         crossing = Crossing(asyncio.get_running_loop())
         self.log = MemoryVoter(self.quorum, 1, MetadataStateMachine(crossing))
@@ -50,6 +51,7 @@ class OfficeHarness:
             self.settings,
             self.clock,
             self.dial,
+            self.responds,
             voter_levels,
             first_users,
         )
@@ -59,6 +61,9 @@ class OfficeHarness:
         self.dialed.append(port)
         await asyncio.sleep(0)
         return port in self.dead
+
+    async def responds(self, host: str, port: int) -> bool:
+        return port not in self.dead | self.silent
 
     async def propose(self, **kind: object) -> pb.Result:
         epoch = self.image.state.controller_epoch

@@ -132,9 +132,12 @@ def run_time_setting(config: ConfigSpec) -> Any:
     return dataclasses.field(default=default, metadata={SETTING: spec, VALUE_OF: config.name})
 
 
-def value_of(name: str) -> Any:
-    """A field that receives the value of a setting which another room declares."""
-    return dataclasses.field(metadata={VALUE_OF: name})
+def value_of(name: str, default: Any = dataclasses.MISSING) -> Any:
+    """A field that receives the value of a setting which another room declares.
+
+    `default` applies only to an object that is not read from settings.
+    """
+    return dataclasses.field(default=default, metadata={VALUE_OF: name})
 
 
 def topic_defaults_of_node() -> Any:

@@ -1,36 +1,110 @@
 from __future__ import annotations
 
-from controller.leases import Leases
+from controller.leases import PING_AFTER_MS, Expiry, Leases
+from controller.settings import ControllerSettings
+
+STUCK, SILENT = Expiry.NO_HEARTBEAT, Expiry.NO_PONG
 
 
 def test_a_lease_ends_when_nothing_is_heard() -> None:
-    leases = Leases(100)
+    leases = Leases(100, ping_ms=100, heartbeat_ms=50)
     leases.renew(1, 5, 0)
     leases.renew(2, 6, 0)
     leases.renew(1, 5, 50)
     assert leases.expired(99) == []
-    assert leases.expired(100) == [(2, 6)]
-    assert leases.expired(150) == [(1, 5), (2, 6)]
+    assert leases.expired(100) == [(2, 6, STUCK)]
+    assert leases.expired(150) == [(1, 5, STUCK), (2, 6, STUCK)]
     leases.end(2)
     leases.end(7)
-    assert leases.expired(150) == [(1, 5)]
+    assert leases.expired(150) == [(1, 5, STUCK)]
     leases.clear()
     assert leases.expired(150) == []
 
 
 def test_an_older_incarnation_renews_nothing_and_a_newer_one_begins_anew() -> None:
-    leases = Leases(100)
+    leases = Leases(100, ping_ms=100, heartbeat_ms=50)
     leases.renew(1, 5, 0)
     leases.renew(1, 4, 90)
-    assert leases.expired(100) == [(1, 5)]
+    assert leases.expired(100) == [(1, 5, STUCK)]
     leases.renew(1, 6, 90)
     assert leases.expired(189) == []
-    assert leases.expired(190) == [(1, 6)]
+    assert leases.expired(190) == [(1, 6, STUCK)]
 
 
 def test_time_in_which_we_stood_still_does_not_count() -> None:
-    leases = Leases(100)
+    leases = Leases(100, ping_ms=100, heartbeat_ms=50)
     leases.renew(1, 5, 0)
-    leases.extend(5_000)
+    leases.extend(5_000, 5_000)
     assert leases.expired(5_099) == []
-    assert leases.expired(5_100) == [(1, 5)]
+    assert leases.expired(5_100) == [(1, 5, STUCK)]
+
+
+def leased() -> Leases:
+    """Default times, and broker 1 in epoch 5."""
+    leases = Leases(3_000, ping_ms=750, heartbeat_ms=500)
+    leases.renew(1, 5, 0)
+    return leases
+
+
+def test_a_quiet_broker_is_pinged_once_and_must_respond() -> None:
+    leases = leased()
+    assert leases.due_for_ping(PING_AFTER_MS - 1) == []
+    assert leases.due_for_ping(PING_AFTER_MS) == [1]
+    leases.ping(1, 250)
+    leases.pong(1, 4, 260)  # an older incarnation
+    assert leases.due_for_ping(900) == []
+    assert leases.expired(999) == []
+    assert leases.expired(1_000) == [(1, 5, SILENT)]
+
+
+def test_responses_to_pings_do_not_replace_heartbeats() -> None:
+    leases = leased()
+    for now_ms in range(0, 3_000, 50):
+        assert leases.expired(now_ms) == []
+        for broker_id in leases.due_for_ping(now_ms):
+            leases.ping(broker_id, now_ms)
+            leases.pong(broker_id, 5, now_ms)
+    assert leases.expired(3_000) == [(1, 5, STUCK)]
+
+
+def test_a_ping_does_not_expire_while_the_controller_stands_still() -> None:
+    leases = leased()
+    leases.ping(1, 250)
+    leases.extend(2_000, 2_300)
+    assert leases.expired(2_999) == []
+    assert leases.expired(3_000) == [(1, 5, SILENT)]
+
+
+def test_a_broker_with_late_heartbeats_gets_up_to_three_leases_also_after_a_fencing() -> None:
+    leases = leased()
+    for now_ms in (2_900, 8_000, 14_000):
+        leases.renew(1, 5, now_ms)
+    leases.end(1)
+    leases.renew(1, 5, 15_000)
+    leases.renew(2, 6, 15_000)
+    assert leases.expired(23_999) == [(2, 6, STUCK)]
+    assert (1, 5, STUCK) in leases.expired(24_000)
+
+
+def test_a_broker_with_late_responses_gets_more_time_for_a_ping() -> None:
+    leases = leased()
+    for now_ms in (0, 400):
+        leases.ping(1, now_ms)
+        leases.pong(1, 5, now_ms + 300)
+    leases.ping(1, 1_000)
+    assert leases.expired(2_500) == []
+    assert leases.expired(2_800) == [(1, 5, SILENT)]
+
+
+def test_a_slow_controller_waits_longer_but_a_paused_one_does_not() -> None:
+    for delay_ms, expired in ((300, []), (10_000, [(1, 5, SILENT)])):
+        leases = leased()
+        leases.note_own_delay(delay_ms, 0)
+        leases.note_own_delay(delay_ms, 0)
+        leases.ping(1, 0)
+        assert leases.expired(1_000) == expired
+
+
+def test_a_raised_session_timeout_also_applies_to_pings() -> None:
+    assert ControllerSettings(1, "c").ping_ms < 1_000
+    assert ControllerSettings(1, "c", lease_ms=20_000).ping_ms == 20_000

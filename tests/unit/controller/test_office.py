@@ -106,7 +106,7 @@ def test_a_lease_that_ended_fences(monkeypatch: pytest.MonkeyPatch) -> None:
             await harness.live_broker(5)
             other = await harness.live_broker(6)
             for _ in range(4):
-                harness.clock.advance(150)
+                await pass_time(harness, 150)
                 harness.office.session_heard(other)
                 await harness.settle()
             assert harness.fenced(5)
@@ -196,10 +196,10 @@ def test_a_new_controller_dials_every_live_broker_and_restarts_the_leases(
             await harness.until(lambda: harness.fenced(5))
             assert sorted(harness.dialed) == [5, 6]
             for _ in range(3):
-                harness.clock.advance(150)
+                await pass_time(harness, 150)
                 await harness.settle()
             assert not harness.fenced(6)
-            harness.clock.advance(150)
+            await pass_time(harness, 150)
             await harness.until(lambda: harness.fenced(6))
 
     run(test())
@@ -217,7 +217,7 @@ def test_leases_of_an_earlier_office_are_forgotten(monkeypatch: pytest.MonkeyPat
             await harness.until(lambda: harness.office.controller_epoch == 3)
             commands = len(harness.quorum.commands)
             for _ in range(5):
-                harness.clock.advance(150)
+                await pass_time(harness, 150)
                 await harness.settle()
             assert len(harness.quorum.commands) == commands
 
@@ -391,5 +391,57 @@ def test_no_cluster_begins_without_its_first_user(monkeypatch: pytest.MonkeyPatc
             levels[2] = 26  # the controller was updated
             await harness.until(lambda: harness.office.controller_epoch == 1)
             assert harness.image.state.scram_credentials
+
+    run(test())
+
+
+class Connection:
+    def __init__(self, *, responds: bool) -> None:
+        self._responds = responds
+
+    def ping(self, on_pong) -> None:
+        if self._responds:
+            on_pong()
+
+
+async def pass_time(harness: OfficeHarness, duration_ms: int) -> None:
+    """In small steps, because a controller whose ticks are late extends all leases."""
+    for _ in range(duration_ms // 50):
+        harness.clock.advance(50)
+        await harness.settle()
+
+
+def test_only_a_ping_without_a_response_fences_before_the_lease_expires(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def test() -> None:
+        async with running_office(monkeypatch, lease_ms=3_000) as harness:
+            silent, busy, reset = [await harness.live_broker(one) for one in (5, 6, 7)]
+            silent.connection = reset.connection = Connection(responds=False)
+            busy.connection = Connection(responds=True)
+            await pass_time(harness, 500)
+            harness.sessions.remove(reset)
+            harness.office.session_lost(reset)
+            await pass_time(harness, 800)
+            assert [harness.fenced(one) for one in (5, 6, 7)] == [True, False, False]
+
+    run(test())
+
+
+@pytest.mark.parametrize("is_silent", [True, False])
+def test_a_new_controller_fences_its_predecessor_early_if_that_is_silent(
+    is_silent: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def test() -> None:
+        async with running_office(monkeypatch, lease_ms=3_000) as harness:
+            for broker_id in (5, 6):
+                harness.sessions.remove(await harness.live_broker(broker_id))
+            harness.quorum.elect(5)
+            harness.image.state.controller_id = 5
+            harness.silent = {5, 6} if is_silent else {6}
+            harness.quorum.elect(1)
+            await harness.until(lambda: harness.office.controller_epoch == 3)
+            await pass_time(harness, 1_000)
+            assert [harness.fenced(5), harness.fenced(6)] == [is_silent, False]
 
     run(test())

@@ -32,6 +32,9 @@ class Context(PlaintextCaller):
     async def write(self, message: pb.SessionResponse) -> None:
         self.down.put_nowait(message)
 
+    def ping(self, on_pong) -> None:
+        on_pong()
+
 
 class Harness:
     def __init__(self, token_check_ms: int = 60_000) -> None:
