@@ -21,10 +21,10 @@ from tests.chaos.replicas import compare
 from tests.chaos.scene import Scene
 
 PARTITIONS = 2
-PER_SECOND = 60.0
+PER_SECOND = 40.0
 WAIT_SECONDS_MAX = 60.0
 SHOWN_MAX = 3
-_SMALL_FILES = {"segment.bytes": "2048", "index.interval.bytes": "256", "file.delete.delay.ms": "0"}
+_SMALL_FILES = {"segment.bytes": "1200", "index.interval.bytes": "256", "file.delete.delay.ms": "0"}
 _TRUNCATION = re.compile(r"(\S+)-(\d+): (?:truncating from \d+ to |the log \[)(\d+)")
 
 

@@ -42,7 +42,7 @@ class Repetition:
         with contextlib.closing(load):
             with self._noting_problems():
                 load.wait_written()
-                time.sleep(self._rng.uniform(0.5, 2.0))
+                time.sleep(self._rng.uniform(0.2, 1.2))
                 self._break()
                 load.assign(self._nodes)  # the victim leads, with whatever it has
                 load.wait_written()
