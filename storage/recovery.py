@@ -330,7 +330,7 @@ class _Loader:
                     header.base_offset > segment.next_offset
                     or header.leader_epoch > self._last_epoch
                 ):
-                    self._check_jump(segment, header, position + header.size, size)
+                    self._check_jump(segment, header, size, is_last=following is None)
                 self._visit(segment, position, header)
                 segment.note(header, interval)
         except DecodeError as error:
@@ -344,22 +344,30 @@ class _Loader:
             )
         return segment.size
 
-    def _check_jump(self, segment: Segment, header: BatchHeader, end: int, size: int) -> None:
+    def _check_jump(
+        self, segment: Segment, header: BatchHeader, size: int, *, is_last: bool
+    ) -> None:
         """Raise DecodeError if the offset or the leader epoch jumps in this batch alone.
 
-        No CRC covers these fields. If the next batch, at byte `end`, continues as if there was no
-        jump, this batch is the damaged one. The log must not end with it.
+        No CRC covers these fields. If the next batch continues as if there was no jump, this batch
+        is the damaged one. So is the very last batch, if its offset is wrong by one bit and the
+        topic is not compacted. `is_last`: whether the log ends with this segment.
         """
+        is_gap = header.base_offset > segment.next_offset
         try:
-            _, after = next(walk_headers(segment.file, end, size, HEADER_SIZE))
+            _, after = next(
+                walk_headers(segment.file, segment.size + header.size, size, HEADER_SIZE)
+            )
         except (DecodeError, StopIteration):
-            return
-        if after.base_offset == segment.next_offset + header.last_offset_delta + 1 and (
-            header.base_offset > segment.next_offset
-            or self._last_epoch <= after.leader_epoch < header.leader_epoch
-        ):
+            is_one_bit = (header.base_offset ^ segment.next_offset).bit_count() == 1
+            is_damaged = is_one_bit and is_last and not (self._config.compacts or self._clean)
+        else:
+            continues = after.base_offset == segment.next_offset + header.last_offset_delta + 1
+            falls_back = self._last_epoch <= after.leader_epoch < header.leader_epoch
+            is_damaged = continues and (is_gap or falls_back)
+        if is_damaged:
             raise DecodeError(
-                f"the batch before byte {end} of {segment.path}.log has offset "
+                f"the batch at byte {segment.size} of {segment.path}.log has offset "
                 f"{header.base_offset} and leader epoch {header.leader_epoch}, which do not fit"
             )
 
@@ -407,6 +415,7 @@ class _Loader:
             if _agrees(self._epochs, first) and _agrees(self._epochs, last):
                 return
             _log.warning("rebuilding the leader epochs of %s from the log", self._folder)
+            stored = self._epochs.entries
             self._epochs = LeaderEpochCache()
             for segment in filled:
                 for _, header in walk_headers(segment.file, 0, segment.size):
@@ -419,6 +428,11 @@ class _Loader:
                         )
                     if header.leader_epoch >= 0:
                         self._epochs.assign(header.leader_epoch, header.base_offset)
+            if stored and self._epochs.entries[-2:] == (
+                stored[-1],
+                (last.leader_epoch, last.base_offset),
+            ):
+                raise DecodeError(f"only its last batch claims leader epoch {last.leader_epoch}")
         except DecodeError as error:
             raise self._damaged(str(error), self._recovery_point) from error
 

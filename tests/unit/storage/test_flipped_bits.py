@@ -33,10 +33,18 @@ def test_recovery_ends_the_log_before_a_batch_that_jumps_alone(field: int) -> No
     assert (log.log_end_offset, log.last_epoch) == (2, 0)
 
 
-def test_leader_epochs_are_not_rebuilt_from_a_damaged_batch() -> None:
+def test_recovery_drops_a_last_batch_that_follows_an_impossible_gap() -> None:
     disk = Disk()
     fill(disk.open(), 4)
-    flip(disk, disk.path(0), EPOCH, 1)
+    flip(disk, disk.path(0), 3 * SIZE + OFFSET, 16)
+    assert disk.process_crash().log_end_offset == 3
+
+
+@pytest.mark.parametrize("number", [0, 3])
+def test_leader_epochs_are_not_rebuilt_from_a_damaged_batch(number: int) -> None:
+    disk = Disk()
+    fill(disk.open(), 4)
+    flip(disk, disk.path(0), number * SIZE + EPOCH, 1)
     with pytest.raises(LogDamaged):
         disk.restart()
 
