@@ -92,6 +92,8 @@ class KafkaSystem(System):
                 stdout=output,
                 stderr=output,
                 cwd=folder,
+                # As Ottla's nodes: Linux divides the CPU between sessions first (autogroups).
+                start_new_session=True,
             )
 
     def pid(self, node_id: int) -> int:
