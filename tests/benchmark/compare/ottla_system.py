@@ -8,8 +8,9 @@ from pathlib import Path
 
 from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.local.cluster import LocalCluster
+from ottla.local.launcher import Launcher, shared_launcher
 from ottla.local.plan import ClusterPlan, plan_ports
-from tests.benchmark.compare.system import NODES, System
+from tests.benchmark.compare.system import NODES, System, cpu_seconds_of
 from tests.support.certificates import Authority
 from tests.support.shell import first_port
 
@@ -39,6 +40,7 @@ class OttlaSystem(System):
             uuid_text(random_uuid(random.Random())), plan_ports(len(NODES), port + 1), settings
         )
         self._cluster = LocalCluster.create(folder, plan)
+        self._launcher: Launcher | None = None
 
     @property
     def bootstrap(self) -> str:
@@ -50,6 +52,15 @@ class OttlaSystem(System):
 
     def spawn(self, node_id: int) -> None:
         self._cluster.start(node_id, tied=True)
+
+    def spawn_all(self) -> None:
+        self._launcher = shared_launcher()
+        self._cluster.start_all(tied=True)
+
+    def cpu_seconds(self) -> float:
+        """The launcher imports the code for the nodes, so its time counts too."""
+        launcher = cpu_seconds_of(self._launcher.process.pid) if self._launcher else 0.0
+        return launcher + super().cpu_seconds()
 
     def pid(self, node_id: int) -> int:
         process = self._cluster.process(node_id)
@@ -64,10 +75,19 @@ class OttlaSystem(System):
     def kill_all(self) -> None:
         self._cluster.mark_initialised()
         self._cluster.kill_all()
+        self._end_launcher()
 
     def close(self) -> None:
         self._cluster.kill_all()
+        self._end_launcher()
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def log_directories(self) -> list[Path]:
         return [self._cluster.folder(node_id) / "log" for node_id in NODES]
+
+    def _end_launcher(self) -> None:
+        """Otherwise the next timed start would find the code already imported."""
+        if self._launcher is not None:
+            self._launcher.process.kill()
+            self._launcher.process.wait()
+            self._launcher = None

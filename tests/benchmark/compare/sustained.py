@@ -20,6 +20,7 @@ from tests.benchmark.compare.perf_tools import MB
 from tests.benchmark.compare.samples import Measure
 from tests.benchmark.compare.session import GB, Session
 from tests.benchmark.compare.sustained_load import CLOSED_LOOP, LATE_MS_MAX, PAUSED, SIZE, Counters
+from tests.benchmark.compare.system import until
 
 MINUTES = 20.0
 SHARE_OF_PEAK = 0.8
@@ -47,6 +48,8 @@ class Interval:
     p99_ms: float
     p999_ms: float
     stall_ms: float
+    sender_pause_ms: float
+    """The sender never waits for a broker, so its longest pause is the machine's fault."""
     memory_mib: float
     """Of the largest node."""
     cores: float
@@ -57,7 +60,7 @@ class Interval:
     def __str__(self) -> str:
         latency = (
             f"p50 {self.p50_ms:.1f}, p99 {self.p99_ms:.0f}, p99.9 {self.p999_ms:.0f}, "
-            f"stall {self.stall_ms:.0f} ms; "
+            f"stall {self.stall_ms:.0f} ms (sender {self.sender_pause_ms:.0f}); "
         )
         return (
             f"{self.rate * SIZE / MB:.1f} MB/s, replay {self.replay_rate * SIZE / MB:.1f}; "
@@ -73,6 +76,10 @@ def run(session: Session, minutes: float = MINUTES) -> None:
     with sustained_load.running(session.bootstrap, topic) as (counters, check):
         watch = _Watch(session, counters, check)
         counters.rate = CLOSED_LOOP
+        for _ in until(_DRAIN_SECONDS_MAX, "no record has reached the tail reader"):
+            check()
+            if counters.received:
+                break
         watch.interval("warm-up", min(_WARM_UP_SECONDS, seconds / 2))
         peak = watch.interval("peak", min(_PEAK_SECONDS, seconds / 2)).rate
         if watch.drain() or not peak:
@@ -114,6 +121,7 @@ def note(
     for name, share in (("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("worst", 1.0)):
         cost(name, f"latency, {name}", "ms", quantile_ms(counters.latencies, share))
     cost("stall", "worst stall of the tail reader", "ms", quantile_ms(counters.stalls, 1.0))
+    cost("pause", "worst pause of the sender", "ms", max(one.sender_pause_ms for one in intervals))
     cost("memory", "memory of the largest node at the end", "MiB", intervals[-1].memory_mib)
     cost("disk", "largest size of all logs", "GB", max(one.disk_gb for one in intervals))
     for name, values, limit in (
@@ -165,6 +173,7 @@ class _Watch:
             p99_ms=quantile_ms(latencies, 0.99),
             p999_ms=quantile_ms(latencies, 0.999),
             stall_ms=quantile_ms(_since(before.stalls, after.stalls), 1.0),
+            sender_pause_ms=quantile_ms(_since(before.sender_pauses, after.sender_pauses), 1.0),
             memory_mib=statistics.median(memory),
             cores=(system.cpu_seconds() - cpu) / taken,
             disk_gb=self._disk_bytes() / GB,

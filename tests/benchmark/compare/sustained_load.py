@@ -50,6 +50,7 @@ class Counters(ctypes.Structure):
         ("received", ctypes.c_int64),
         ("replayed", ctypes.c_int64),
         ("latencies", ctypes.c_int64 * histogram.BUCKETS),
+        ("sender_pauses", ctypes.c_int64 * histogram.BUCKETS),
         ("stalls", ctypes.c_int64 * histogram.BUCKETS),
     )
 
@@ -111,8 +112,11 @@ def _send(bootstrap: str, topic: str, counters: Counters, parent: int) -> None:
     )  # fmt: skip
     padding = os.urandom(SIZE - _DUE_MS.size)
     schedule: Schedule | None = None
+    last_ms = 0
     while os.getppid() == parent:
         rate, now_ms = counters.rate, time.monotonic_ns() // 1_000_000
+        counters.sender_pauses[histogram.bucket(now_ms - (last_ms or now_ms))] += 1
+        last_ms = now_ms
         unread = counters.sent - counters.failed - counters.received
         due: tuple[int, int] | None = None
         if rate == CLOSED_LOOP:

@@ -80,12 +80,7 @@ class System(ABC):
 
     def cpu_seconds(self) -> float:
         """What all nodes have used, user and system, since their processes started."""
-        ticks = 0
-        for node_pid in self.pids():
-            for pid in _family(node_pid):
-                stat = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-                ticks += int(stat[11]) + int(stat[12])
-        return ticks / _TICKS
+        return sum(cpu_seconds_of(pid) for node_pid in self.pids() for pid in _family(node_pid))
 
     def resident_mib(self) -> list[float]:
         """Resident memory of each node, the pages of files that it maps included."""
@@ -121,6 +116,12 @@ class System(ABC):
 
     def _admin(self) -> Admin:
         return Admin(self.bootstrap, timeout_seconds=60.0)
+
+
+def cpu_seconds_of(pid: int) -> float:
+    """User and system time of one process."""
+    stat = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(stat[11]) + int(stat[12])) / _TICKS
 
 
 def _partitions(admin: Admin, topic: str) -> Sequence[PartitionDescription]:

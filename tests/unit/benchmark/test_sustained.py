@@ -48,6 +48,6 @@ def test_one_bad_minute_is_no_drift_but_a_rise_is() -> None:
 )
 def test_the_results_say_if_the_load_fell_behind(rate: int, skipped: int, said: str) -> None:
     session = Session(FakeSystem(OTTLA, []), Results(), 1, is_short=False)
-    interval = sustained.Interval(rate, *[1.0] * 9)
+    interval = sustained.Interval(rate, *[1.0] * 10)
     sustained.note(session, [interval], Counters(skipped=skipped), 1_000, minutes=1)
     assert [said in failure for failure in session.results.failures] == [True] * bool(said)
