@@ -99,8 +99,8 @@ class AssignedPartitions:
             self._log_configs.clear()
         if delta.brokers:
             self._apply_brokers()
-        for topic_id in delta.deleted:
-            self._remove_topic(topic_id)
+        if delta.deleted:
+            self._note_deleted()
         self._note_changed(delta.partitions)
         self._update_some(self._settings.opens_on_loop_max)
         if delta.configs.isdisjoint(self._default_resources):
@@ -116,9 +116,7 @@ class AssignedPartitions:
         state = self._metadata.state
         self._log_configs.clear()
         self._apply_brokers()
-        for topic_id in {key[0] for key in self.partitions}:
-            if topic_id not in state.topics:
-                self._remove_topic(topic_id)
+        self._note_deleted()
         for topic in state.topics.values():
             self._note_changed(topic.partitions)
             self._apply_configs(topic)
@@ -180,7 +178,7 @@ class AssignedPartitions:
         topic, index = self.wanted(key), key[1]
         if topic is None:
             if partition is not None:
-                self._remove(key, is_moved=True)
+                self._remove(key, is_moved=key[0] in self._metadata.state.topics)
         elif partition is not None:
             self._apply_partition(partition, topic.partitions[index])
         elif may_open and not self.replica_logs.waiting:
@@ -246,8 +244,7 @@ class AssignedPartitions:
     def let_go(self, key: PartitionKey) -> None:
         partition = self.partitions.pop(key, None)
         if partition is not None:
-            if self.by_name.get((partition.topic, partition.index)) is partition:
-                del self.by_name[partition.topic, partition.index]
+            self._forget_name(partition)
             self._streams.unfollow(key)
             partition.go_offline()
 
@@ -283,16 +280,25 @@ class AssignedPartitions:
         if registered and not self._is_behind.is_set() and not self.replica_logs.waiting:
             self.opened.set()
 
-    def _remove_topic(self, topic_id: Uuid) -> None:
-        self.traffic.pop(topic_id, None)
-        for key in [key for key in self.partitions if key[0] == topic_id]:
-            self._remove(key, is_moved=False)
+    def _note_deleted(self) -> None:
+        """Queue the removal of the partitions of deleted topics. They lose their names at once,
+        and their folders before a new topic of the same name has its turn."""
+        topics = self._metadata.state.topics
+        for topic_id in self.traffic.keys() - topics.keys():
+            del self.traffic[topic_id]
+        for key, partition in self.partitions.items():
+            if key[0] not in topics:
+                self._forget_name(partition)
+                self._changed[key] = None
+
+    def _forget_name(self, partition: Partition) -> None:
+        if self.by_name.get((partition.topic, partition.index)) is partition:
+            del self.by_name[partition.topic, partition.index]
 
     def _remove(self, key: PartitionKey, *, is_moved: bool) -> None:
         """Remove a partition that this broker lost. Its folder is renamed, then deleted."""
         partition = self.partitions.pop(key)
-        if self.by_name.get((partition.topic, partition.index)) is partition:
-            del self.by_name[partition.topic, partition.index]
+        self._forget_name(partition)
         self._streams.unfollow(key)
         self.replica_logs.forget(key)
         partition.retire(is_moved=is_moved)

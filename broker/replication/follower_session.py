@@ -19,6 +19,7 @@ leader sends no more than its credit meanwhile, and others on the stream go on.
 from __future__ import annotations
 
 import logging
+from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
@@ -40,6 +41,8 @@ logger = logging.getLogger(__name__)
 RETRY_MS_MAX = 1_000
 STORAGE_RETRY_MS = 5_000
 """After a failed append; a full disk is not asked at all."""
+REQUESTS_MAX = 250
+"""Requests to subscribe without a response. Thousands at once would stall both event loops."""
 ROUNDS_MAX = 1_000
 """Truncations in a row; each drops an epoch at least, so more of them are a bug of a peer."""
 
@@ -73,6 +76,8 @@ class FollowerSession:
         self._requests: dict[int, FollowedPartition] = {}
         self._streaming: dict[int, FollowedPartition] = {}
         self._paused: dict[FollowedPartition, None] = {}
+        self._unasked: OrderedDict[FollowedPartition, None] = OrderedDict()
+        """Partitions that wait until fewer than REQUESTS_MAX requests are open."""
         self._unacknowledged: list[FollowedPartition] = []
         self._request_numbers = requests
         self._elsewhere = elsewhere
@@ -135,6 +140,8 @@ class FollowerSession:
             elif kind in (frames.DIVERGING, frames.RESET, frames.REFUSED):
                 self._not_admitted(kind, number, body)
         self._acknowledge()
+        if self._unasked:
+            self._ask_more()
 
     def _data(self, followed: FollowedPartition, body: memoryview) -> None:
         prefix = frames.DATA_PREFIX
@@ -263,6 +270,7 @@ class FollowerSession:
     def on_tick(self, now_ms: int) -> None:
         """Ask again for what was paused, acknowledge what is paid for by now."""
         self._acknowledge()
+        self._ask_more()
         if not self._paused:
             return
         due = [f for f in self._paused if f.retry_at_ms is not None and f.retry_at_ms <= now_ms]
@@ -287,7 +295,15 @@ class FollowerSession:
         self._unacknowledged = unpaid
         self._wake()
 
+    def _ask_more(self) -> None:
+        while self._unasked and len(self._requests) < REQUESTS_MAX:
+            followed, _ = self._unasked.popitem(last=False)
+            self._ask(followed)
+
     def _ask(self, followed: FollowedPartition) -> None:
+        if len(self._requests) >= REQUESTS_MAX:
+            self._unasked[followed] = None
+            return
         broker_epoch = self._broker_epoch()
         if broker_epoch is None or followed.partition.full:
             # On a full disk each try would let the leader count on us again.
@@ -320,6 +336,7 @@ class FollowerSession:
             followed.subscription = None
         followed.retry_at_ms = None
         self._paused.pop(followed, None)
+        self._unasked.pop(followed, None)
 
     def _tell(self, encoded: bytes) -> None:
         self._out += encoded

@@ -5,6 +5,7 @@ import random
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from itertools import count
+from unittest import mock
 
 from broker.generated.replication_pb2 import (
     STREAM_KIND_CATCH_UP,
@@ -295,5 +296,31 @@ def test_either_kind_of_stream_has_a_credit_of_its_own() -> None:
             (STREAM_KIND_IN_SYNC, SETTINGS.credit_bytes),
             (STREAM_KIND_CATCH_UP, SETTINGS.catch_up_credit_bytes),
         ]
+
+    asyncio.run(story())
+
+
+@mock.patch("broker.replication.follower_session.REQUESTS_MAX", 2)
+def test_further_partitions_subscribe_when_the_leader_has_responded() -> None:
+    async def asked(leader: MemoryStream) -> list[int]:
+        return [
+            frames.decode_subscribe(body).partition
+            for kind, _, body in frames.iter_frames(await leader.read())
+            if kind == frames.SUBSCRIBE
+        ]
+
+    async def story() -> None:
+        host, dialled = Host(2), Dialled()
+        stream = stream_of(host, dialled)
+        task = asyncio.create_task(stream.run())
+        for index in range(5):
+            stream.follow(host.partition(index=index, leader_id=1))
+        leader = await dialled.accept()
+        assert await asked(leader) == [0, 1]
+        stream.unfollow((TOPIC_ID, 2))
+        await leader.write(frames.frame(frames.SUBSCRIBED, 1, frames.SUBSCRIBED_BODY.pack(5, 0, 0)))
+        assert await asked(leader) == [3]
+        task.cancel()
+        await asyncio.wait([task])
 
     asyncio.run(story())

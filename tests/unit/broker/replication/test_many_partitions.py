@@ -14,7 +14,13 @@ import pytest
 from broker.replication import manager
 from broker.replication.long_lived import REPLICAS_PER_FREEZE, LongLived
 from broker.replication.seams import IsrProposal
-from controller.state import ConfigsChanged, PartitionMetadata, PartitionsChanged, TopicRemoved
+from controller.state import (
+    ConfigsChanged,
+    PartitionMetadata,
+    PartitionsChanged,
+    TopicCreated,
+    TopicRemoved,
+)
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.unit.broker.replication.replication_support import TOPIC_ID, batch_of
 from tests.unit.broker.replication.test_manager import Node, partition, running, topic
@@ -61,6 +67,22 @@ def test_a_replaced_leader_commits_nothing_under_newer_settings() -> None:
             last.append(batch_of(b"a"), acks=1)
             node.tell(NEW_LEADERS, ConfigsChanged("topic", "topic", {"min.insync.replicas": "1"}))
             assert (last.is_leader, last.high_watermark) == (False, 0)
+
+    asyncio.run(story())
+
+
+def test_a_topic_that_is_being_removed_gets_no_records_of_its_successor() -> None:
+    async def story() -> None:
+        async with running() as node:
+            await lead(node, COUNT)
+            new_id = b"n" * 16
+            new = tuple(replace(partition(index), topic_id=new_id) for index in range(COUNT))
+            created = TopicCreated("topic", new_id, False)
+            node.tell(TopicRemoved(TOPIC_ID), created, PartitionsChanged(new_id, new))
+            assert 0 < len(node.logs.logs()) < COUNT
+            assert node.manager.maybe_partition("topic", COUNT - 1) is None
+            await until(lambda: led(node) == COUNT)
+            assert {log.topic_id for log in node.logs.logs()} == {new_id}
 
     asyncio.run(story())
 
