@@ -1,6 +1,6 @@
 """Producers of four clients that note when each partition acknowledges a record.
 
-They have the settings that docs/clients.md recommends for a quick failover.
+They have the settings that `ottla up` prints for a quick failover.
 """
 
 from __future__ import annotations
@@ -17,22 +17,13 @@ import aiokafka
 import confluent_kafka
 import kafka
 
+from ottla.local.failover_settings import JAVA, LIBRDKAFKA, PYTHON_PRODUCERS
 from tests.benchmark.compare.kafka_system import class_path
 
 TOPIC = "silence"
 PARTITIONS = 3
 RECORDS_PER_SECOND = 60
-LIBRDKAFKA = {
-    "socket.timeout.ms": 3_000,
-    "socket.connection.setup.timeout.ms": 3_000,
-    "topic.metadata.refresh.interval.ms": 3_000,
-}
-JAVA = {
-    "request.timeout.ms": 3_000,
-    "socket.connection.setup.timeout.ms": 1_000,
-    "socket.connection.setup.timeout.max.ms": 3_000,
-}
-PYTHON = {"request_timeout_ms": 3_000}
+PYTHON = {name: int(value) for name, value in PYTHON_PRODUCERS.items()}
 
 
 class Probe:
