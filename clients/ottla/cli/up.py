@@ -247,11 +247,11 @@ def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
     out.print("Client settings for quick failover:")
     for client, settings in (
         ("Java", failover_settings.JAVA),
-        ("librdkafka", failover_settings.LIBRDKAFKA),
-        ("kafka-python and aiokafka producers", failover_settings.PYTHON_PRODUCERS),
+        ("librdkafka, confluent-kafka", failover_settings.LIBRDKAFKA),
+        ("kafka-python, aiokafka (producers)", failover_settings.PYTHON_PRODUCERS),
     ):
         pairs = " ".join(f"{name}={value}" for name, value in settings.items())
-        out.print(f"  {client:<17}  {pairs}", soft_wrap=True)
+        out.print(f"  {client}: {pairs}", soft_wrap=True)
     if detach:
         command = _own_command()
         out.print("Next:")
