@@ -47,7 +47,6 @@ from ottla.local.processes import (
     server_is_installed,
     start_node,
 )
-from ottla.local.readiness import why_broker_not_ready, why_not_ready
 from ottla.local.secure_files import (
     PASSWORD_FILE,
     administrator,
@@ -314,6 +313,9 @@ class LocalCluster:
 
     def reasons(self, node_id: int) -> list[str]:
         """Why a node is not ready; empty when it is."""
+        # This imports the client, which `ottla down` and `ottla logs` do not need.
+        from ottla.local.readiness import why_broker_not_ready, why_not_ready
+
         if self.process(node_id) is None:
             return ["it is stopped"]
         if address := self.plan.http_address(node_id):

@@ -10,7 +10,7 @@ import gc
 import sys
 from pathlib import Path
 
-from ottla_server.deferred_methods import defer_dataclass_methods
+from ottla.core.deferred_methods import defer_dataclass_methods
 
 _ROOMS = Path(__file__).parent / "rooms"
 

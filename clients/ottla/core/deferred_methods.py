@@ -1,13 +1,13 @@
-"""Compiles the methods of the server's dataclasses at their first call, not at their import.
+"""Compiles the methods of Ottla's dataclasses at their first call, not at their import.
 
 Python 3.11 and 3.12 compile up to six methods for each dataclass, one by one, in every process.
-That is a third of the time to import the server, and a node calls few of these methods. Here each
+That is a quarter of the time to import the server, and a node calls few of them. Here each
 method begins as a placeholder. Its first call lets `dataclasses` compile the real method, which
 replaces the placeholder in the class, so later calls cost nothing extra.
 
-This wraps a private function of `dataclasses`. It therefore applies only to these two versions,
-to the process of a node, and to Ottla's classes. Until its first call, a method has no signature
-for `inspect`.
+This wraps a private function of `dataclasses`. So it applies only to these two versions and to
+Ottla's classes. Only the commands `ottla` and `ottla-server` turn it on, never a user's program.
+Until its first call, a method has no signature for `inspect`.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from __future__ import annotations
 import dataclasses
 import sys
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 _PACKAGES = ("broker.", "controller.", "storage.", "ottla.")
@@ -29,7 +30,7 @@ def defer_dataclass_methods() -> None:
     def create_later(name: str, *source: Any, **scope: Any) -> Any:
         if not scope["globals"].get("__name__", "").startswith(_PACKAGES):
             return create(name, *source, **scope)
-        return _placeholder(name, lambda: create(name, *source, **scope))
+        return _placeholder(name, partial(create, name, *source, **scope))
 
     vars(dataclasses)["_create_fn"] = create_later
 

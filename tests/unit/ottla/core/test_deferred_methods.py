@@ -5,7 +5,8 @@ import sys
 from dataclasses import dataclass, field
 
 import pytest
-from ottla_server import deferred_methods
+
+from ottla.core import checks, deferred_methods
 
 pytestmark = pytest.mark.skipif(sys.version_info >= (3, 13), reason="nothing is deferred")
 
@@ -36,8 +37,6 @@ def point_class(module: str) -> type:
 
 @pytest.fixture
 def point(compiled: list[str]) -> type:
-    from ottla.core import checks
-
     return point_class(checks.__name__)
 
 
