@@ -18,6 +18,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, cast
 
+from broker.backlog import Backlog
 from controller.channels import HANDSHAKE_MS_MAX
 from controller.refusal_log import RefusalLog
 from ottla.core.addresses import Address
@@ -90,10 +91,11 @@ class Acceptor:
 
     async def _accept(self, listening: socket.socket) -> None:
         loop = asyncio.get_running_loop()
+        backlog = Backlog(listening)
         with listening:
             while True:
                 try:
-                    caller, name = await loop.sock_accept(listening)
+                    caller, name = await backlog.accept()
                 except OSError as error:
                     # Any other error concerns one caller, which may have gone already.
                     is_exhausted = error.errno in _EXHAUSTED
@@ -106,8 +108,8 @@ class Acceptor:
                 task = loop.create_task(self._connect(caller, Address(str(name[0]), int(name[1]))))
                 self._unfinished[task] = str(name[0])
                 task.add_done_callback(lambda ended: self._unfinished.pop(ended, None))
-                # Callers that wait already are accepted without a pause. Let this one begin first.
-                await asyncio.sleep(0)
+                if len(self._unfinished) >= HANDSHAKES_MAX:
+                    await asyncio.sleep(0)  # a task must begin before it is given up
 
     def _give_up_one(self) -> None:
         (busiest, _), *_ = Counter(self._unfinished.values()).most_common(1)

@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any, Final
 
 from broker.addresses import Address
+from broker.backlog import Backlog
 from broker.network.client_log import ClientLog
 
 logger = logging.getLogger(__name__)
@@ -75,11 +76,11 @@ class TlsServer:
                 one.close()
 
     async def _accept(self, listening: socket.socket) -> None:
-        loop = asyncio.get_running_loop()
+        backlog = Backlog(listening)
         while True:
             await self._room.acquire()
             try:
-                client, peer = await loop.sock_accept(listening)
+                client, peer = await backlog.accept()
             except Exception as error:
                 self._room.release()
                 logger.error(

@@ -14,6 +14,7 @@ import grpc
 import pytest
 import uvloop
 
+from broker.backlog import Backlog
 from broker.internal import accepting, server
 from broker.internal.dialing import open_call
 from broker.internal.server import GrpcServer
@@ -144,20 +145,19 @@ def test_failed_handshakes_leave_nothing_behind(
     assert line.endswith("is refused: it shows no certificate")
 
 
-def test_a_caller_that_has_gone_again_delays_nobody(signed: Signed) -> None:
+def test_a_caller_that_has_gone_again_delays_nobody(signed: Signed, monkeypatch) -> None:
     """The system can report the end of a connection when it is accepted."""
 
     async def story() -> None:
-        loop: Any = asyncio.get_running_loop()
-        accept = loop.sock_accept
+        accept = Backlog.accept
         errors = [ConnectionAbortedError(errno.ECONNABORTED, "gone")] * 3
 
-        async def accept_later(listening: socket.socket) -> Any:
+        async def accept_later(backlog: Backlog) -> Any:
             if errors:
                 raise errors.pop()
-            return await accept(listening)
+            return await accept(backlog)
 
-        loop.sock_accept = accept_later
+        monkeypatch.setattr(Backlog, "accept", accept_later)
         async with Listening(signed) as node:
             async with asyncio.timeout(SECONDS_MAX):
                 assert await node.answers()
