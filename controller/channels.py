@@ -28,14 +28,14 @@ VOTER_CONNECTIONS_MAX: Final = 256
 CALL_SECONDS_MAX: Final = 15.0
 """How long a call with one request and one response may take on a channel that was replaced."""
 
+_PING_TIMEOUTS: Final = ("grpc.http2.ping_timeout_ms", "grpc.keepalive_timeout_ms")
 _BOTH_ENDS: Final = (
     # A connection with an open call sends a ping if it has received nothing for this time.
     ("grpc.keepalive_time_ms", KEEPALIVE_MS),
     # If a ping gets no response for this time, the connection is closed. The default is a minute,
     # and the time-out that the documentation names, keepalive_timeout_ms, has no effect: its timer
     # is never started.
-    ("grpc.http2.ping_timeout_ms", PING_MS_MAX),
-    ("grpc.keepalive_timeout_ms", PING_MS_MAX),
+    *((name, PING_MS_MAX) for name in _PING_TIMEOUTS),
     # Pings continue while there is nothing else to send. By default they stop after two.
     ("grpc.http2.max_pings_without_data", 0),
     # No pings that measure the bandwidth. Their responses wait behind bulk data, so a slow
@@ -79,11 +79,16 @@ SERVER_OPTIONS: Final = (
 pings without counting them."""
 
 
-def open_channel(address: str, credentials: grpc.ChannelCredentials | None) -> grpc.aio.Channel:
+def open_channel(
+    address: str, credentials: grpc.ChannelCredentials | None, ping_ms_max: int = PING_MS_MAX
+) -> grpc.aio.Channel:
     """A channel to host:port; without credentials, plaintext."""
+    options = [
+        (name, ping_ms_max if name in _PING_TIMEOUTS else value) for name, value in CHANNEL_OPTIONS
+    ]
     if credentials is None:
-        return grpc.aio.insecure_channel(address, options=CHANNEL_OPTIONS)
-    return grpc.aio.secure_channel(address, credentials, options=CHANNEL_OPTIONS)
+        return grpc.aio.insecure_channel(address, options=options)
+    return grpc.aio.secure_channel(address, credentials, options=options)
 
 
 class RetiredChannels:

@@ -49,7 +49,7 @@ logger = logging.getLogger(__name__)
 
 TICK_MS: Final = 50
 STALL_MS: Final = 4 * TICK_MS
-"""A tick that comes later than this means that the process stood still."""
+"""Only this much of the time between two ticks counts. For the rest, the process stood still."""
 PROPOSAL_MS: Final = 5_000
 RETRY_MS: Final = 50
 
@@ -360,7 +360,7 @@ class Office:
             now_ms = self._clock.now_ms()
             self._leases.note_own_delay(now_ms - last_ms - TICK_MS, now_ms)
             if now_ms - last_ms > STALL_MS:
-                self._leases.extend(now_ms - last_ms, now_ms)
+                self._leases.extend(now_ms - last_ms - STALL_MS, now_ms)
             last_ms = now_ms
             if self.controller_epoch is None:
                 continue

@@ -48,6 +48,7 @@ from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.state import PartitionMetadata
 from controller.tasks import single_error
+from controller.usual_delay import UsualDelay
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -116,6 +117,7 @@ class ControllerClient:
         self._settings = settings
         self._ready = ready
         self._session: ControlSession | None = None
+        self._delay = UsualDelay()
         self._locator = Locator(
             identity.cluster_id, settings, channels or open_channel(credentials), rng
         )
@@ -227,6 +229,7 @@ class ControllerClient:
             broker_epoch=self._epoch(),
             heartbeat_ms=self._settings.heartbeat_ms,
             silence_ms=self._settings.silence_ms,
+            delay=self._delay,
             is_ready=lambda: self._ready is None or self._ready.is_set(),
             has_successor=lambda: self._locator.has_successor(controller),
         )

@@ -45,6 +45,9 @@ class ActiveController:
 WARN_SECONDS: Final = 10.0
 RENEWAL_SECONDS: Final = 1.0
 """A younger channel is not replaced."""
+PING_MS_MAX: Final = 10_000
+"""A controller responds to pings on its event loop, which may be slow. The session decides sooner
+whether the controller is silent, and gRPC must not close the connection before that."""
 TOLD_MAX: Final = 15
 """Voters that are accepted from one controller's response. A quorum has no more."""
 
@@ -54,7 +57,7 @@ OpenChannel: TypeAlias = Callable[[str], grpc.aio.Channel]
 
 def open_channel(credentials: grpc.ChannelCredentials | None) -> OpenChannel:
     """Return a function that opens channels with these credentials; None: plaintext."""
-    return lambda address: channels.open_channel(address, credentials)
+    return lambda address: channels.open_channel(address, credentials, PING_MS_MAX)
 
 
 class Locator:

@@ -21,9 +21,11 @@ from broker.control.locator import ActiveController
 from broker.control.metadata_cache import MetadataCache
 from controller.codec import record_from_message
 from controller.generated import control_pb2 as pb
+from controller.leases import LONGER_MAX
 from controller.rules import rules_of
 from controller.state import ClusterState, Record
 from controller.upgrades import THIS_RELEASE
+from controller.usual_delay import UsualDelay
 from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)
@@ -80,7 +82,8 @@ class MetadataReceiver:
 
 class ControlSession:
     """See the module. `run` returns when the stream ends. `has_successor` returns True once a
-    controller with a higher controller epoch is active."""
+    controller with a higher controller epoch is active. `delay` learns how late responses are, and
+    outlives the session."""
 
     def __init__(
         self,
@@ -92,6 +95,7 @@ class ControlSession:
         broker_epoch: int,
         heartbeat_ms: int,
         silence_ms: int,
+        delay: UsualDelay,
         is_ready: Callable[[], bool],
         has_successor: Callable[[], Awaitable[bool]],
     ) -> None:
@@ -102,6 +106,7 @@ class ControlSession:
         self._broker_epoch = broker_epoch
         self._heartbeat_ms = heartbeat_ms
         self._silence_ms = silence_ms
+        self._delay = delay
         self._is_ready = is_ready
         self._has_successor = has_successor
         self._is_replaced = False
@@ -153,8 +158,12 @@ class ControlSession:
     async def _read(self, call: Call, group: asyncio.TaskGroup) -> ProtocolError:
         receiver = MetadataReceiver(self._cache)
         while True:
+            began_ms = _now_ms()
+            wait_ms = self._delay.timeout_ms(
+                began_ms, self._silence_ms, LONGER_MAX * self._silence_ms
+            )
             try:
-                async with asyncio.timeout(self._silence_ms / 1000) as waiting:
+                async with asyncio.timeout(wait_ms / 1000) as waiting:
                     search = group.create_task(self._end_if_replaced(waiting))
                     try:
                         message = await call.read()
@@ -163,11 +172,12 @@ class ControlSession:
             except TimeoutError:
                 if self._is_replaced:
                     return ProtocolError(ErrorCode.NOT_CONTROLLER, "another controller is active")
-                return _lost(f"the controller was silent for {self._silence_ms} ms")
+                return _lost(f"the controller was silent for {wait_ms:.0f} ms")
             except grpc.aio.AioRpcError as error:
                 return _lost(f"{error.code().name}: {error.details()}")
             if not isinstance(message, pb.SessionResponse):
                 return _lost("the controller closed the stream")
+            self._delay.note(_now_ms() - began_ms - self._heartbeat_ms, _now_ms())
             if message.error_code:
                 return ProtocolError(ErrorCode(message.error_code), message.message)
             try:
@@ -183,6 +193,10 @@ class ControlSession:
         if await self._has_successor() and not waiting.expired():
             self._is_replaced = True
             waiting.reschedule(0)
+
+
+def _now_ms() -> float:
+    return 1000 * asyncio.get_running_loop().time()
 
 
 def _lost(message: str) -> ProtocolError:

@@ -445,3 +445,15 @@ def test_a_new_controller_fences_its_predecessor_early_if_that_is_silent(
             assert [harness.fenced(5), harness.fenced(6)] == [is_silent, False]
 
     run(test())
+
+
+def test_leases_expire_although_every_tick_is_late(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test() -> None:
+        async with running_office(monkeypatch, lease_ms=500) as harness:
+            await harness.live_broker(5)
+            for _ in range(10):
+                harness.clock.advance(300)
+                await harness.settle()
+            assert harness.fenced(5)
+
+    run(test())

@@ -13,6 +13,7 @@ from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
 from controller.state import ProducerIdsAllocated
 from controller.upgrades import THIS_RELEASE
+from controller.usual_delay import UsualDelay
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from tests.support.cluster_states import Cluster
 from tests.support.fake_controller import CLUSTER, FakeCall, FakeController
@@ -81,6 +82,7 @@ class Harness:
         controller = FakeController()
         stub = control_pb2_grpc.ControlStub(controller)  # type: ignore[call-overload]
         self.ready = False
+        self.delay = UsualDelay()
         self.searching = asyncio.Event()
         self.replaced = asyncio.Event()
         self.session = ControlSession(
@@ -91,6 +93,7 @@ class Harness:
             broker_epoch=6,
             heartbeat_ms=heartbeat_ms,
             silence_ms=silence_ms,
+            delay=self.delay,
             is_ready=lambda: self.ready,
             has_successor=self._has_successor,
         )
@@ -220,5 +223,15 @@ def test_an_overdue_controller_is_left_only_for_a_successor() -> None:
         assert not harness.running.done()
         harness.replaced.set()
         assert (await harness.running).code == ErrorCode.NOT_CONTROLLER
+
+    run(test)
+
+
+def test_a_controller_that_is_usually_late_gets_more_time() -> None:
+    async def test() -> None:
+        harness = Harness(silence_ms=20)
+        for _ in range(2):
+            harness.delay.note(1_000, 1000 * asyncio.get_running_loop().time())
+        assert "silent for 60 ms" in str(await harness.running)
 
     run(test)
