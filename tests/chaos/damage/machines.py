@@ -10,6 +10,7 @@ from unittest.mock import patch
 
 from controller.quorum.bootstrap import format_joiner
 from ottla.client.admin import Admin
+from ottla.local.launcher import shared_launcher
 from ottla.local.plan import SettingValue
 from ottla.testing import Cluster
 from tests.chaos.damage.plan import Fault
@@ -46,18 +47,19 @@ class Machines(Cluster):
         self._mounts.close()
 
     def start(self, node_id: int, *, wait: bool = True) -> None:
-        environment = {}
-        if self._fault is Fault.CLOCK:
-            environment = {
-                "LD_PRELOAD": str(faketime_library()),
-                "FAKETIME_TIMESTAMP_FILE": str(self.set_clock(node_id, 0)),
-                "FAKETIME_CACHE_DURATION": "1",
-                "FAKETIME_DISABLE_SHM": "1",
-                "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-                "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # else timed waits of threads spin
-            }
-        with patch.dict(os.environ, environment):
+        with self._own_clock(node_id) if self._fault is Fault.CLOCK else _forking():
             super().start(node_id, wait=wait)
+
+    def _own_clock(self, node: int) -> contextlib.AbstractContextManager[object]:
+        return patch.dict(
+            os.environ,
+            LD_PRELOAD=str(faketime_library()),
+            FAKETIME_TIMESTAMP_FILE=str(self.set_clock(node, 0)),
+            FAKETIME_CACHE_DURATION="1",
+            FAKETIME_DISABLE_SHM="1",
+            FAKETIME_DONT_FAKE_MONOTONIC="1",
+            FAKETIME_FORCE_MONOTONIC_FIX="0",  # else timed waits of threads spin
+        )
 
     def start_all(self) -> None:
         for node in sorted(set(NODES) - set(self.running)):
@@ -94,3 +96,11 @@ class Machines(Cluster):
                 ("127.0.0.1", ports.raft_port),
                 ("127.0.0.1", ports.internal_port),
             )
+
+
+def _forking() -> contextlib.AbstractContextManager[object]:
+    """Start single nodes through the launcher too: importing would be most of the campaign."""
+    launcher = shared_launcher()
+    if launcher is None or not launcher.wait_ready():
+        return contextlib.nullcontext()
+    return patch("ottla.local.cluster.start_node", lambda *given: launcher.start_node(*given[:4]))
