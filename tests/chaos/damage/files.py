@@ -56,16 +56,17 @@ def cut(path: Path, kind: str, rng: random.Random) -> str:
     return f"{path.parent.name}/{path.name}: {size} of {len(data)} bytes"
 
 
-def intact_offsets(log: Path) -> set[int]:
-    """The offsets in the batches of a log that can be found and have a correct CRC."""
-    offsets: set[int] = set()
+def intact_records(log: Path) -> dict[int, int]:
+    """The leader epoch by offset, for all batches that can be found and have a correct CRC."""
+    records: dict[int, int] = {}
     for path in log.glob("*.log"):
-        data = path.read_bytes()
-        with contextlib.suppress(DecodeError):
+        with contextlib.suppress(DecodeError, FileNotFoundError):
+            data = path.read_bytes()
             for position, header in iter_headers(data):
                 if crc_matches(data, position, header):
-                    offsets.update(range(header.base_offset, header.next_offset))
-    return offsets
+                    offsets = range(header.base_offset, header.next_offset)
+                    records.update(dict.fromkeys(offsets, header.leader_epoch))
+    return records
 
 
 def _some_batch(data: bytearray, rng: random.Random) -> int:

@@ -13,7 +13,7 @@ from ottla.client.admin import Admin
 from ottla.client.model import NewTopic
 from tests.chaos.checker import Kind, check_topic
 from tests.chaos.clients import Producer, Reader, read_to_the_end, wait_read
-from tests.chaos.damage.files import intact_offsets
+from tests.chaos.damage.files import intact_records
 from tests.chaos.damage.machines import Machines
 from tests.chaos.damage.results import MODES, Result
 from tests.chaos.history import Place, TopicHistory
@@ -54,6 +54,8 @@ class Load:
         self._places = [(name, index) for name in by_name for index in range(PARTITIONS)]
         self._safe: dict[Place, int] = {}
         """Where the records end that were acknowledged before the fault (exclusive)."""
+        self._failovers: set[tuple[Place, int]] = set()
+        """Where leaders changed before the fault. Replicas drop unacknowledged records there."""
         self._admin = Admin(cluster.bootstrap, timeout_seconds=WAIT_SECONDS_MAX)
         assignments = {0: tuple(nodes), 1: (nodes[1], nodes[0], nodes[2])}
         configs = {"default": _SMALL_FILES, "durable": {**_SMALL_FILES, "flush.messages": "1"}}
@@ -94,12 +96,15 @@ class Load:
             for ack in topic.acks:
                 place = (topic.name, ack.partition)
                 self._safe[place] = max(ack.offset + 1, self._safe.get(place, 0))
+        for place, log in self.victims_logs().items():
+            epochs = intact_records(log)
+            self._failovers |= {(place, n) for n in epochs if epochs[n] != epochs.get(n - 1, 0)}
 
     def count_destroyed(self) -> None:
         """Call this after the damage, while the victim is down."""
         for mode, topic in self._topics.items():
             self._result.destroyed[mode] = sum(
-                len(set(range(self._safe[place])) - intact_offsets(log))
+                len(set(range(self._safe[place])) - intact_records(log).keys())
                 for place, log in self.victims_logs().items()
                 if place[0] == topic.name
             )
@@ -117,7 +122,8 @@ class Load:
         result = self._result
         for node in self._nodes[1:]:
             for name, index, offset in _TRUNCATION.findall(self._cluster.log(node)):
-                if int(offset) < self._safe.get((name, int(index)), 0):
+                place, end = (name, int(index)), int(offset)
+                if end < self._safe.get(place, 0) and (place, end) not in self._failovers:
                     result.truncated += 1
                     result.problems.append(f"node {node} truncated {name}-{index} to {offset}")
         for mode, topic in self._topics.items():
