@@ -10,6 +10,7 @@ from dataclasses import replace
 from broker.audit.opening import open_audit
 from broker.certificates import Renewed
 from broker.control.client import ControllerClient
+from broker.control.locator import open_channel
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import BrokerIdentity, DirectoryReport, LogPosition
 from broker.coordinator.topic_settings import TopicSettings
@@ -39,7 +40,6 @@ from broker.transactions.marker_writer import MarkerWriter
 from broker.transactions.producer_ids import ProducerIds
 from broker.transactions.service import TransactionService
 from broker.transactions.transaction_coordinator import TransactionCoordinator
-from controller.channels import open_channel
 from controller.fencing import refuses
 from controller.state import Endpoint
 from ottla.core.clock import SystemClock
@@ -96,7 +96,7 @@ class BrokerRooms:
                 settings.control, controllers=tuple(map(str, settings.addresses.controllers()))
             ),
             clock,
-            channels=lambda address: open_channel(address, tls.current().credentials),
+            channels=lambda address: open_channel(tls.current().credentials)(address),
             ready=self.ready,
             log_positions=self._log_positions,
             replica_states=lambda: {**self.replicas.replica_states(), **self._unproven.states()},

@@ -2,7 +2,8 @@
 
 Nothing reports this: the data that a node sends disappears, and TCP repeats it for a long time. A
 connection that received nothing for a while therefore sends a ping. If no response arrives, the
-connection is closed. The times are those of gRPC's own channels.
+connection is closed. The times are those of gRPC's own channels, unless the peer usually responds
+late.
 
 Only the calling end does this. The listening end relies on its kernel, which takes 20 s
 (`set_socket_options`). That is soon enough, because callers that return begin new calls, which
@@ -20,27 +21,29 @@ from collections.abc import Callable
 from typing import Final
 
 from controller.channels import KEEPALIVE_MS, PING_MS_MAX
+from controller.usual_delay import UsualDelay
 
 TICK_MS: Final = 250
 _UNANSWERED_SECONDS_MAX: Final = 20
 """If the peer's machine does not acknowledge bytes for this long, the connection ends."""
-_PING_TICKS: Final = KEEPALIVE_MS // TICK_MS
-_SILENT_TICKS: Final = (KEEPALIVE_MS + PING_MS_MAX) // TICK_MS
+_SLOW_PING_MS_MAX: Final = 4 * PING_MS_MAX
 
 
 class SilenceWatch:
-    """Calls `ping` after KEEPALIVE_MS of silence, and `give_up` PING_MS_MAX later.
+    """Calls `ping` after KEEPALIVE_MS of silence, and `give_up` at least PING_MS_MAX later.
 
     The connection sets `heard` whenever it receives data.
     """
 
-    __slots__ = ("_give_up", "_ping", "_silent_ticks", "_timer", "heard")
+    __slots__ = ("_delay", "_give_up", "_now_ms", "_ping", "_silent_ms", "_timer", "heard")
 
     def __init__(self, ping: Callable[[], None], give_up: Callable[[], None]) -> None:
         self.heard = False
         self._ping = ping
         self._give_up = give_up
-        self._silent_ticks = 0
+        self._now_ms = 0
+        self._silent_ms = 0
+        self._delay = UsualDelay()
         self._timer: asyncio.TimerHandle | None = None
 
     def start(self) -> None:
@@ -51,12 +54,16 @@ class SilenceWatch:
             self._timer.cancel()
 
     def _tick(self) -> None:
-        self._silent_ticks = 0 if self.heard else self._silent_ticks + 1
+        self._now_ms += TICK_MS
+        if self.heard:
+            self._delay.note(self._silent_ms - KEEPALIVE_MS, self._now_ms)
+        self._silent_ms = 0 if self.heard else self._silent_ms + TICK_MS
         self.heard = False
-        if self._silent_ticks >= _SILENT_TICKS:
+        ping_ms = self._delay.timeout_ms(self._now_ms, PING_MS_MAX, _SLOW_PING_MS_MAX)
+        if self._silent_ms >= KEEPALIVE_MS + ping_ms:
             self._give_up()
             return
-        if self._silent_ticks == _PING_TICKS:
+        if self._silent_ms == KEEPALIVE_MS:
             self._ping()
         self.start()
 

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 import sys
+import time
 
 import grpc
 import pytest
 
 from broker.internal.server import GrpcServer
+from controller.channels import KEEPALIVE_MS, PING_MS_MAX
 from controller.fencing import responds
 from controller.office import Office
+from ottla.testing import Cluster
 from tests.support.control_plane import control_plane, until
 from tests.support.in_loop import in_loop
+from tests.support.topics import create_topic
 
 BUSY_CALLER = """
 import asyncio, ctypes, sys
@@ -91,3 +96,13 @@ async def close_at_the_end(reader, writer) -> None:
     """Like a listener with TLS, which sends nothing first."""
     await reader.read()
     writer.close()
+
+
+def test_grpc_keeps_the_connection_to_a_controller_that_responds_late_to_pings() -> None:
+    with Cluster(brokers=2) as cluster:
+        assert cluster.controller() == 1
+        cluster.pause(1)
+        time.sleep((KEEPALIVE_MS + PING_MS_MAX) / 1000 + 0.3)  # gRPC's timers use the real clock
+        cluster.resume(1)
+        create_topic(cluster.bootstrap, "after", 1, 1)
+        assert not re.search("session with .* ended: .*(UNAVAILABLE|INTERNAL)", cluster.log(2))

@@ -80,3 +80,15 @@ def test_a_connection_that_ended_is_not_watched(monkeypatch: pytest.MonkeyPatch)
     watched = Watched(monkeypatch)
     watched.watch.stop()
     assert not watched.timers.fire()
+
+
+def test_a_peer_that_usually_responds_late_gets_more_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    watched = Watched(monkeypatch)
+    for silent_ticks in (4, 4, 9):
+        for _ in range(silent_ticks):
+            watched.timers.fire()
+        watched.watch.heard = True
+        assert watched.timers.fire()
+    while watched.timers.fire():
+        pass
+    assert [what for _, what in watched.events] == ["ping"] * 4 + ["given up"]
