@@ -7,8 +7,11 @@ any byte of the batch is changed.
 
 from __future__ import annotations
 
+from crc32c import crc32c
+
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import (
+    ATTRIBUTES_POSITION,
     COMPRESSION_MASK,
     CONTROL_BIT,
     DELETE_HORIZON_BIT,
@@ -17,8 +20,6 @@ from ottla.record.batch import (
     MAGIC_POSITION,
     TRANSACTIONAL_BIT,
     BatchHeader,
-    crc_matches,
-    iter_headers,
     read_header,
 )
 from ottla.record.compression import Compression
@@ -59,7 +60,7 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
             ErrorCode.INVALID_RECORD, "a partition's records must be exactly one batch"
         )
     check_size(size, config)
-    if not crc_matches(batch, 0, header):
+    if crc32c(batch[ATTRIBUTES_POSITION:]) != header.crc:
         raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, "the CRC of a batch is wrong")
     count = header.record_count
     if count < 1 or header.last_offset_delta != count - 1:
@@ -143,14 +144,20 @@ def check_replicated(
     leader epoch than the one before it.
     """
     checked = []
+    position, size = 0, len(batches)
     try:
-        for position, header in iter_headers(batches):
+        while position < size:
+            header = read_header(batches, position)
+            end = position + header.size
+            if end > size:
+                raise DecodeError(f"the batch at offset {expected_offset} is incomplete")
             if header.base_offset < expected_offset:
                 raise ProtocolError(
                     ErrorCode.OFFSET_OUT_OF_RANGE,
                     f"{name}: got offset {header.base_offset}, expected {expected_offset}",
                 )
-            if header.last_offset_delta < 0 or not crc_matches(batches, position, header):
+            crc = crc32c(batches[position + ATTRIBUTES_POSITION : end])
+            if header.last_offset_delta < 0 or crc != header.crc:
                 raise DecodeError(f"the batch at offset {expected_offset} is damaged")
             if header.leader_epoch < leader_epoch:
                 raise DecodeError(
@@ -158,9 +165,11 @@ def check_replicated(
                     f"after {leader_epoch}"
                 )
             leader_epoch = header.leader_epoch
-            marker = read_marker(batches, position, header) if header.is_control else None
+            is_control = header.attributes & CONTROL_BIT
+            marker = read_marker(batches, position, header) if is_control else None
             checked.append((position, header, marker))
-            expected_offset = header.next_offset
+            expected_offset = header.base_offset + header.last_offset_delta + 1
+            position = end
     except DecodeError as error:
         raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, f"{name}: {error}") from error
     return checked

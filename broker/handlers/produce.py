@@ -23,7 +23,6 @@ for the coordinator, and later batches of the same producer wait behind it (`adm
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.discovery.endpoints import leader_hint
@@ -52,7 +51,6 @@ from ottla.record.batch import (
 
 if TYPE_CHECKING:
     from broker.handlers.services import BrokerServices
-    from broker.measures.error_counts import ErrorCounts
     from broker.replication.partition import Partition
     from broker.replication.seams import Appended
 
@@ -75,7 +73,7 @@ def handle(services: BrokerServices, context: RequestContext, request: ProduceRe
         results = []
         for data in topic.partition_data:
             index = data.index
-            result = PartitionProduceResponse(index=index)
+            result = PartitionProduceResponse(index)
             results.append(result)
             try:
                 if by_id:
@@ -129,76 +127,71 @@ def handle(services: BrokerServices, context: RequestContext, request: ProduceRe
         _add_hints(services, context.session.listener_name, response, failed)
     if not waiting:
         return response
-    return _Commit(response, waiting, version, request.timeout_ms, services.errors).answer
+    return _Commit(services, response, waiting, version, request.timeout_ms).answer
 
 
 class _Commit:
     """A response that waits until all its batches are committed, or its time-out expires."""
 
-    __slots__ = ("_errors", "_left", "_response", "_timer", "_version", "_waiting", "answer")
+    __slots__ = ("_deadline_s", "_left", "_response", "_services", "_version", "_waiting", "answer")
 
     def __init__(
         self,
+        services: BrokerServices,
         response: ProduceResponse,
         waiting: list[tuple[asyncio.Future[None], PartitionProduceResponse]],
         version: int,
         timeout_ms: int,
-        errors: ErrorCounts,
     ) -> None:
-        self._errors = errors
-        loop = asyncio.get_running_loop()
+        loop = waiting[0][0].get_loop()  # `get_running_loop` costs a system call in Python 3.11
         self.answer: asyncio.Future[ProduceResponse] = loop.create_future()
+        self._services = services
         self._response = response
         self._version = version
         self._waiting = waiting
         self._left = len(waiting)
-        self._timer = loop.call_later(max(timeout_ms, 0) / 1000, self._on_timeout)
-        for committed, result in waiting:
-            committed.add_done_callback(partial(self._on_committed, result))
+        self._deadline_s = loop.time() + timeout_ms / 1000
+        services.deadlines.add(self, self._deadline_s)
+        for committed, _ in waiting:
+            committed.add_done_callback(self._on_committed)
 
-    def _on_committed(
-        self, result: PartitionProduceResponse, committed: asyncio.Future[None]
-    ) -> None:
-        if self.answer.done():
-            if not committed.cancelled():
-                committed.exception()  # else asyncio logs it as never retrieved
-            return
-        self._note(result, committed)
+    def _on_committed(self, _: asyncio.Future[None]) -> None:
         self._left -= 1
         if self._left == 0:
-            self._timer.cancel()
-            self.answer.set_result(self._response)
+            self._services.deadlines.discard(self, self._deadline_s)
+            self._respond()
 
-    def _note(self, result: PartitionProduceResponse, committed: asyncio.Future[None]) -> None:
-        """Write the result of one batch into the response."""
-        error = None if committed.cancelled() else committed.exception()
-        if isinstance(error, ProtocolError):
-            self._errors.note(ApiKey.PRODUCE, error.code)
-            _write_error(result, error.code, error.message, self._version)
-        elif error is not None or committed.cancelled():
-            self._errors.note(ApiKey.PRODUCE, ErrorCode.UNKNOWN_SERVER_ERROR)
-            _write_error(result, ErrorCode.UNKNOWN_SERVER_ERROR, str(error or ""), self._version)
+    def expire(self) -> None:
+        self._left = -1  # the callbacks that are still to come must not respond again
+        self._respond()
 
-    def _on_timeout(self) -> None:
-        if not self.answer.done():  # a lost connection cancels it
-            self.answer.set_result(self._response)
+    def _respond(self) -> None:
+        """Write the result of each batch into the response.
+
+        The futures decide, not their callbacks. After a stall, the process may find the loss of its
+        leadership and the time-out in the same turn of the loop, before any callback has run.
+        """
         for committed, result in self._waiting:
-            if committed.done():
-                # Its callback may run only after this timer. After a stall, the process may find
-                # the loss of its leadership and this time-out in the same turn of the loop. Without
-                # this line, the batch would be acknowledged.
-                self._note(result, committed)
-            else:
+            if not committed.done():
                 # The partition can then forget the wait. Otherwise, a partition that cannot commit
                 # would collect them.
                 committed.cancel()
-                self._errors.note(ApiKey.PRODUCE, ErrorCode.REQUEST_TIMED_OUT)
-                _write_error(
-                    result,
-                    ErrorCode.REQUEST_TIMED_OUT,
-                    "the in-sync replicas did not confirm the batch in time",
-                    self._version,
-                )
+                message = "the in-sync replicas did not confirm the batch in time"
+                self._fail(result, ErrorCode.REQUEST_TIMED_OUT, message)
+            elif committed.cancelled():
+                self._fail(result, ErrorCode.UNKNOWN_SERVER_ERROR, "")
+            elif (error := committed.exception()) is None:
+                continue
+            elif isinstance(error, ProtocolError):
+                self._fail(result, error.code, error.message)
+            else:
+                self._fail(result, ErrorCode.UNKNOWN_SERVER_ERROR, str(error))
+        if not self.answer.done():  # a lost connection cancels it
+            self.answer.set_result(self._response)
+
+    def _fail(self, result: PartitionProduceResponse, code: ErrorCode, message: str | None) -> None:
+        self._services.errors.note(ApiKey.PRODUCE, code)
+        _write_error(result, code, message, self._version)
 
 
 def fail(

@@ -10,6 +10,7 @@ from broker.control.topic_creation import TopicCreation
 from broker.discovery.departures import Departures
 from broker.discovery.metadata_answers import MetadataAnswers
 from broker.fetching.sessions import FetchSessionCache
+from broker.handlers.deadlines import Deadlines
 from broker.measures.error_counts import ErrorCounts
 from broker.security.authorizer import AllowAll, Authorizer
 from broker.transactions.producer_ids import ProducerIds
@@ -68,6 +69,7 @@ class BrokerServices:
         default_factory=lambda: FetchSessionCache(random.SystemRandom())
     )
     errors: ErrorCounts = field(default_factory=ErrorCounts)
+    deadlines: Deadlines = field(default_factory=Deadlines)
     authorizer: Authorizer = field(default_factory=AllowAll)
     departures: Departures = field(default_factory=Departures)
     quotas: ClientQuotas | None = None

@@ -169,13 +169,13 @@ class Http2Connection(asyncio.BufferedProtocol):
     def takes_more(self) -> bool:
         return self._drained is None
 
-    def write_data(self, stream_id: int, prefix: bytes, data: bytes | memoryview) -> None:
-        size = len(prefix) + len(data)
+    def write_data(self, stream_id: int, prefix: bytes, *data: bytes | memoryview) -> None:
+        size = len(prefix) + sum(map(len, data))
         self.send_window -= size
         header = _FRAME.pack(size >> 8, size & 0xFF, _DATA, 0, stream_id)
         transport = self._transport
         if transport is not None and not transport.is_closing():
-            transport.writelines((header + prefix, data))
+            transport.writelines((header + prefix, *data))
 
     def grant(self, stream_id: int, count: int) -> None:
         if stream_id == 0 or stream_id in self._streams:

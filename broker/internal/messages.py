@@ -16,6 +16,8 @@ from __future__ import annotations
 from struct import Struct
 from typing import Final, TypeAlias
 
+from ottla.core.buffers import unfilled_buffer
+
 PREFIX: Final = Struct(">BI")
 Message: TypeAlias = bytes | bytearray
 
@@ -79,7 +81,7 @@ class MessageReader:
                 messages.append(bytes(data[position : position + length]))
                 position += length
             else:
-                self._body = bytearray(length)
+                self._body = unfilled_buffer(length)
                 self._filled = 0
         return messages
 

@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Protocol
+from typing import Final, Protocol
 
 from broker.internal.messages import PREFIX, FlowControlError, Message, MessageReader
+
+_PART_BYTES_MIN: Final = 16 * 1024
+"""Parts that are smaller on average are joined. With TLS, each part is at least one record."""
 
 
 class StreamClosed(Exception):
@@ -23,7 +26,7 @@ class Carrier(Protocol):
 
     @property
     def takes_more(self) -> bool: ...
-    def write_data(self, stream_id: int, prefix: bytes, data: bytes | memoryview) -> None: ...
+    def write_data(self, stream_id: int, prefix: bytes, *data: bytes | memoryview) -> None: ...
     def grant(self, stream_id: int, count: int) -> None: ...
     def reset(self, stream_id: int) -> None: ...
     async def drained(self) -> None: ...
@@ -98,18 +101,24 @@ class Http2Stream:
             self._maybe_grant()
         return message
 
-    async def write(self, message: bytes) -> None:
-        """Send a message and wait until the connection accepts more. StreamClosed after the end."""
+    async def write(self, *parts: bytes) -> None:
+        """Send one message, which consists of `parts`, and wait until the connection accepts more.
+
+        StreamClosed after the end.
+        """
         if self._end is not None:
             raise StreamClosed(self._end)
         carrier = self._carrier
-        prefix = PREFIX.pack(0, len(message))
-        size = len(prefix) + len(message)
+        length = sum(map(len, parts))
+        prefix = PREFIX.pack(0, length)
+        size = len(prefix) + length
         if size > self.send_window or size > carrier.send_window or size > carrier.frame_bytes_max:
-            await self._write_in_parts(memoryview(prefix + message))
+            await self._write_in_parts(memoryview(b"".join((prefix, *parts))))
             return
         self.send_window -= size
-        carrier.write_data(self.stream_id, prefix, message)
+        if length < len(parts) * _PART_BYTES_MIN:
+            parts = (b"".join(parts),)
+        carrier.write_data(self.stream_id, prefix, *parts)
         if not carrier.takes_more:
             await carrier.drained()
 

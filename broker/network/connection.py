@@ -337,11 +337,15 @@ class Connection(asyncio.BufferedProtocol):
                     return
                 if exchange.throttle_ms:
                     self._mute.extend(exchange.throttle_ms)
-                if exchange.is_answered and not self._slots:
+                is_answered = exchange.is_answered
+                if is_answered and not self._slots:
                     if exchange.answer is not None:
                         out = self._append_answer(exchange, out)
                 else:
-                    self._wait_for(exchange, end - start)
+                    self._wait_for(exchange, end - start, is_answered)
+                if self._is_reading and self._sasl is None and frames.release_if_served():
+                    self._flush(out)  # the usual end of a round; the next read checks the limits
+                    return
         except (DecodeError, CloseConnection) as error:
             self._flush(out)
             self.end(str(error))
@@ -483,26 +487,32 @@ class Connection(asyncio.BufferedProtocol):
 
     # --- responses that wait ---
 
-    def _wait_for(self, exchange: Exchange, request_bytes: int) -> None:
+    def _wait_for(self, exchange: Exchange, request_bytes: int, is_answered: bool) -> None:
         slot = Slot(exchange, request_bytes)
-        if exchange.is_answered:
+        if is_answered:
             slot.is_done = True  # it waits only for earlier responses
         else:
             awaitable: Awaitable[Any] = exchange.answer
             exchange.answer = None
-            if isinstance(awaitable, Coroutine):
-                future = self._host.start_task(awaitable)
-                if future is None:
-                    raise CloseConnection("the node is shutting down")
-            else:
-                future = asyncio.ensure_future(awaitable)
+            if isinstance(awaitable, asyncio.Future):
+                future = awaitable
                 if exchange.row.spec.borrows:
                     exchange.request = None  # else a waiting produce would keep a large buffer
+            else:
+                future = self._start(awaitable)
             slot.waiting_for = future
             future.add_done_callback(partial(self._on_answer, slot))
         self._slots.append(slot)
         self._slot_bytes += request_bytes
         self._account.enter(request_bytes)
+
+    def _start(self, awaitable: Awaitable[Any]) -> asyncio.Future[Any]:
+        if not isinstance(awaitable, Coroutine):
+            return asyncio.ensure_future(awaitable)
+        task = self._host.start_task(awaitable)
+        if task is None:
+            raise CloseConnection("the node is shutting down")
+        return task
 
     def _on_answer(self, slot: Slot, future: asyncio.Future[Any]) -> None:
         slot.is_done = True
@@ -521,7 +531,9 @@ class Connection(asyncio.BufferedProtocol):
         else:
             answer = future.result()
             exchange.answer = answer.error if answer.__class__ is Failed else answer
-        if slot is self._slots[0] and not self._is_flush_scheduled:
+        if len(self._slots) == 1:
+            self._flush_slots()
+        elif slot is self._slots[0] and not self._is_flush_scheduled:
             # Send at the end of this turn of the loop, since one advance of a high watermark
             # completes many requests.
             self._is_flush_scheduled = True

@@ -199,7 +199,7 @@ class Dispatcher:
             return _refuse(session, row, version, correlation_id, frame[body:end])
         if row.flexible_request[version]:
             body = body + 1 if body < end and frame[body] == 0 else _skip_tags(frame, body, end)
-        request = row.request_type.decode(frame[:end], version, body)
+        request, _ = row.request_type.decode_from(frame[:end], body, version)
         context = RequestContext(spec.api_key, version, correlation_id, session.client_id, session)
         exchange = Exchange(session, row, version, correlation_id, request, None)
         if self._logs_requests:

@@ -19,6 +19,7 @@ from struct import Struct
 from typing import Final
 
 from broker.network.limits import POOLED_BUFFER_BYTES, BufferPool
+from ottla.core.buffers import unfilled_buffer
 from ottla.core.errors import DecodeError
 
 _SIZE: Final = Struct(">i")
@@ -84,6 +85,15 @@ class FrameBuffer:
         self._start = end
         return start, end
 
+    def release_if_served(self) -> bool:
+        """Release a pooled buffer if `next_frame` has returned all of it; whether that was so."""
+        if self._start != self._end or self._large or self.view is _NOTHING:
+            return False
+        self._pool.give(self.view)
+        self.view = _NOTHING
+        self._start = self._end = 0
+        return True
+
     def bytes_wanted(self) -> int:
         """The size of the buffer that the frame in progress needs; 0 if it needs no larger one."""
         if self._large or self._end - self._start < SIZE_BYTES:
@@ -95,7 +105,7 @@ class FrameBuffer:
     def grow(self, total: int) -> None:
         """Move the frame in progress to a buffer of `total` bytes, the result of `bytes_wanted`."""
         rest = self.view[self._start : self._end]
-        buffer = memoryview(bytearray(total))
+        buffer = memoryview(unfilled_buffer(total))
         buffer[: len(rest)] = rest
         self._pool.give(self.view)
         self.view = buffer

@@ -51,8 +51,11 @@ class NetworkLimits:
     """The longest pause in the middle of a frame. A peer that pauses there occupies a buffer."""
     connection_requests_max: int = 256
     """Waiting requests of one connection."""
-    connection_bytes_max: int = 64 * 1024 * 1024
-    """Bytes of the waiting requests of one connection, as received."""
+    connection_bytes_max: int = 3 * 1024 * 1024
+    """Bytes of the waiting requests of one connection, as received. With one more batch of 1 MiB,
+    they fit the tail of a partition. A producer that is further ahead of the followers makes the
+    leader read its batches back from the log. Kafka serves one request of a connection at a time.
+    """
     node_requests_max: int = 65_536
     """Waiting requests of all connections. A connection that has none may always send one."""
     unsent_bytes_max: int = 1024 * 1024

@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from broker.binding import bind_fault
+from broker.network import garbage
 from broker.network.client_log import ClientLog
 from broker.network.connection import Connection
 from broker.network.dispatch import Dispatcher
@@ -170,6 +171,7 @@ class Server:
             self.refused += 1
             return refusal
         self._connections.add(connection)
+        garbage.allow_for(len(self._connections))
         self._by_address[address] += 1
         delay_ms = self.connection_delay_ms(address)
         if delay_ms:
@@ -191,6 +193,7 @@ class Server:
 
     def forget(self, connection: Connection, address: str) -> None:
         self._connections.discard(connection)
+        garbage.allow_for(len(self._connections))
         self._by_address[address] -= 1
         if not self._by_address[address]:
             del self._by_address[address]

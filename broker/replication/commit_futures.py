@@ -9,13 +9,27 @@ from broker.replication.partition_machine import PartitionMachine
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
+class _Wait(asyncio.Future[None]):
+    """Reports its cancellation. A done callback would cost every commit a call by the loop."""
+
+    __slots__ = ("owner", "waiter")
+    owner: CommitFutures
+    waiter: int
+
+    def cancel(self, msg: object = None) -> bool:
+        if not self.done():
+            self.owner.forget(self.waiter)
+        return super().cancel(msg)
+
+
 class CommitFutures:
     """One future for every waiter of the machine; a cancelled one is taken out of it."""
 
-    __slots__ = ("_futures", "_machine")
+    __slots__ = ("_futures", "_loop", "_machine")
 
     def __init__(self, machine: PartitionMachine) -> None:
         self._machine = machine
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._futures: dict[int, asyncio.Future[None]] = {}
 
     def __len__(self) -> int:
@@ -32,7 +46,9 @@ class CommitFutures:
     def _future(
         self, wait: Callable[[int, int], int | None], offset: int, leader_epoch: int
     ) -> asyncio.Future[None]:
-        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if self._loop is None:  # the look-up costs a system call in Python 3.11
+            self._loop = asyncio.get_running_loop()
+        future = _Wait(loop=self._loop)
         try:
             waiter = wait(offset, leader_epoch)
         except ProtocolError as error:
@@ -42,13 +58,12 @@ class CommitFutures:
             future.set_result(None)
             return future
         self._futures[waiter] = future
-
-        def given_up(done: asyncio.Future[None]) -> None:
-            if done.cancelled() and self._futures.pop(waiter, None) is not None:
-                self._machine.forget(waiter)
-
-        future.add_done_callback(given_up)
+        future.owner, future.waiter = self, waiter
         return future
+
+    def forget(self, waiter: int) -> None:
+        del self._futures[waiter]
+        self._machine.forget(waiter)
 
     def release(self, waiters: tuple[int, ...]) -> None:
         for waiter in waiters:

@@ -222,9 +222,9 @@ class LeaderSession:
 
     # ---- to the follower
 
-    def next_message(self) -> bytes | None:
-        """The next message: at most about `message_bytes`, unless one batch is larger."""
-        parts: list[Buffer] = []
+    def next_message(self) -> list[bytes] | None:
+        """The next message in parts: at most about `message_bytes`, unless a batch is larger."""
+        parts: list[bytes] = []
         if self._control:  # before the data: it may introduce new numbers
             self._add_control(parts)
         size = self._queue.send(parts, self._message_bytes, self._add_data)
@@ -235,13 +235,13 @@ class LeaderSession:
         self._last_message_ms = self._clock.now_ms()
         if size:
             self._queue.message_sent(self._last_message_ms)
-        return b"".join(parts)
+        return parts
 
-    def _add_control(self, parts: list[Buffer]) -> None:
+    def _add_control(self, parts: list[bytes]) -> None:
         parts.append(bytes(self._control))
         self._control.clear()
 
-    def _add_data(self, parts: list[Buffer], subscription: Subscription, room: int) -> int:
+    def _add_data(self, parts: list[bytes], subscription: Subscription, room: int) -> int:
         """Add one data frame, if there is data and credit for it; returns its bytes."""
         partition = subscription.partition
         position = subscription.position

@@ -88,7 +88,9 @@ class Partition(Replica):
             self.feed.appended(result.base_offset, result.last_offset + 1, result.batch)
             if self.flush_due:
                 self.request_flush()
-            self.run(machine.on_local_end(log.log_end_offset, self.counted_end, clock.now_ms()))
+            effects = machine.on_local_end(log.log_end_offset, self.counted_end, clock.now_ms())
+            if effects:
+                self.run(effects)
         return Appended(
             result.base_offset,
             result.last_offset,

@@ -125,8 +125,8 @@ class PartitionMachine:
         """|committed ISR| >= min(min.insync.replicas, replication factor) (rule 6).
 
         During a reassignment the factor is the one before it, as in the controller's elections."""
-        required = min(self.min_insync_replicas, len(self.replicas) - self._adding)
-        return len(self.isr_state.members) >= required
+        in_sync = len(self.isr_state.members)
+        return in_sync >= self.min_insync_replicas or in_sync >= len(self.replicas) - self._adding
 
     @property
     def low_watermark_offset(self) -> int:
@@ -224,7 +224,10 @@ class PartitionMachine:
             self.log_end_offset = log_end_offset
             for follower in self.followers.values():
                 follower.leader_appended(log_end_offset, now_ms)
+        was_ahead = self.counted_end > self.high_watermark
         self.counted_end = counted_end
+        if was_ahead and len(self.followers) < len(self.maximal_isr):
+            return ()  # all followers are in sync, and the high watermark waits for one of them
         effects: list[Effect] = []
         self._maybe_advance(effects, now_ms)
         return effects

@@ -34,7 +34,7 @@ class LeadershipChange:
     is_leader: bool
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which would cost a microsecond per batch
 class Appended:
     """What a leader's append gave; for a duplicate, where the original batch lies."""
 

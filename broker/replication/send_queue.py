@@ -15,7 +15,6 @@ from collections import deque
 from collections.abc import Callable
 from typing import TypeAlias
 
-from broker.replication.frames import Buffer
 from broker.replication.gathering import Gathering
 from broker.replication.subscription import Subscription
 from broker.replication.throttle import Throttle
@@ -26,7 +25,7 @@ THROTTLED_SHARE_MS = 200
 """The bytes in flight to throttled replicas are what this broker's rate allows in this time. A
 follower that throttles as well has to accept them all, from each of its leaders."""
 
-Send: TypeAlias = Callable[[list[Buffer], Subscription, int], int]
+Send: TypeAlias = Callable[[list[bytes], Subscription, int], int]
 """Add at most so many bytes of a subscription to the parts of a message; returns how many."""
 
 
@@ -106,7 +105,7 @@ class SendQueue:
 
     # ---- sending
 
-    def send(self, parts: list[Buffer], bytes_max: int, send: Send) -> int:
+    def send(self, parts: list[bytes], bytes_max: int, send: Send) -> int:
         """Give each waiting subscription at most one turn; returns the bytes that were added.
 
         A turn is a call of `send`. The last one can exceed `bytes_max`, by the size of a batch.
@@ -127,7 +126,7 @@ class SendQueue:
             size += self._send_throttled(parts, bytes_max - size, send)
         return size
 
-    def _send_throttled(self, parts: list[Buffer], bytes_max: int, send: Send) -> int:
+    def _send_throttled(self, parts: list[bytes], bytes_max: int, send: Send) -> int:
         """The same for throttled replicas, within the rate and their part of the credit."""
         queue = self._throttled
         now_ms = self._clock.now_ms()

@@ -200,8 +200,8 @@ class ReplicationService:
         while not session.closed:
             await woken.wait()
             woken.clear()
-            while (message := session.next_message()) is not None:
-                await stream.write(message)
+            while (parts := session.next_message()) is not None:
+                await stream.write(*parts)
         raise StreamClosed("a newer stream took its place")
 
     async def _tick(self, session: LeaderSession) -> None:

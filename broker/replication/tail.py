@@ -44,7 +44,7 @@ class Tail:
                 return
         self._bases.append(base_offset)
         self._ends.append(next_offset)
-        self._chunks.append(bytes(batch))
+        self._chunks.append(batch.tobytes())
         self._size += size
         self._budget.free_bytes -= size
 
@@ -54,6 +54,8 @@ class Tail:
         index = bisect_left(bases, position)
         if index == len(bases) or bases[index] != position:
             return None
+        if self._size <= bytes_max:
+            return self._chunks[index:], self._ends[-1]
         taken = 0
         last = index
         chunks = self._chunks

@@ -30,8 +30,8 @@ class ReplicaStream(Protocol):
         """The next message; StreamClosed at the end."""
         ...
 
-    async def write(self, message: bytes) -> None:
-        """Returns when the transport takes more; StreamClosed when the stream is no more."""
+    async def write(self, *parts: bytes) -> None:
+        """Send `parts` as one message, and wait until the transport accepts more; StreamClosed."""
         ...
 
 

@@ -21,6 +21,7 @@ from broker.control.settings import ControlSettings
 from broker.fetching.sessions import FetchSessionCache
 from broker.fetching.settings import FetchSettings
 from broker.handlers import delete_records, fetch, produce
+from broker.handlers.deadlines import Deadlines
 from broker.handlers.spec import RequestContext
 from broker.internal.stream import StreamClosed
 from broker.measures.error_counts import ErrorCounts
@@ -230,6 +231,7 @@ class BrokerNode:
             clock=process,
             settings=SimpleNamespace(fetching=FetchSettings(bytes_max=1 << 20)),
             errors=ErrorCounts(),
+            deadlines=Deadlines(),
             authorizer=AllowAll(),
             peers=None,
             quotas=None,
@@ -300,7 +302,7 @@ class BrokerNode:
     async def _serve_follower(self, end: End) -> None:
         assert self.replicas is not None
         try:
-            await self.replicas.service.serve(ReplicaEnd(end), PlaintextCaller())
+            await self.replicas.service.serve(_LeaderEnd(end), PlaintextCaller())
         except (Refused, StreamClosed):
             pass
         finally:
@@ -381,6 +383,13 @@ class BrokerNode:
 
 class _Stopped(Exception):
     """SIGTERM came."""
+
+
+class _LeaderEnd(ReplicaEnd):
+    """A leader writes a message in parts."""
+
+    async def write(self, message: bytes = b"", *more: bytes) -> None:
+        await super().write(b"".join((message, *more)))
 
 
 def _context(kind: str) -> RequestContext:

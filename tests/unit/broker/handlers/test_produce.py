@@ -115,6 +115,7 @@ def test_acks_all_appends_at_once_and_answers_when_all_are_committed(world: Worl
         second.commit(1)
         response = await answer
         assert codes(response) == [0, 0]
+        assert len(world.services.deadlines) == 0
 
     run(test())
 

@@ -22,9 +22,10 @@ class Carrier:
         self.grants: list[int] = []
         self.resets = 0
 
-    def write_data(self, stream_id: int, prefix: bytes, data: bytes | memoryview) -> None:
-        self.sent.append(prefix + bytes(data))
-        self.send_window -= len(prefix) + len(data)
+    def write_data(self, stream_id: int, prefix: bytes, *data: bytes | memoryview) -> None:
+        self.parts = data
+        self.sent.append(prefix + b"".join(data))
+        self.send_window -= len(self.sent[-1])
 
     def grant(self, stream_id: int, count: int) -> None:
         self.grants.append(count)
@@ -44,6 +45,25 @@ def stream_on(carrier: Carrier, send_window: int = 1 << 20) -> Http2Stream:
 
 def framed(message: bytes) -> memoryview:
     return memoryview(PREFIX.pack(0, len(message)) + message)
+
+
+@in_loop
+async def test_large_parts_are_not_copied_and_small_ones_are_joined() -> None:
+    carrier = Carrier()
+    carrier.frame_bytes_max = 1 << 20
+    stream, batch = stream_on(carrier), bytes(100_000)
+    await stream.write(b"header", batch)
+    assert carrier.parts[1] is batch
+    await stream.write(b"one", b"two")
+    assert carrier.parts == (b"onetwo",)
+    assert carrier.sent == [bytes(framed(b"header" + batch)), bytes(framed(b"onetwo"))]
+
+
+@in_loop
+async def test_parts_that_exceed_a_frame_remain_one_message() -> None:
+    carrier = Carrier()
+    await stream_on(carrier).write(b"a" * 300, b"b" * 300)
+    assert b"".join(carrier.sent) == bytes(framed(b"a" * 300 + b"b" * 300))
 
 
 @in_loop

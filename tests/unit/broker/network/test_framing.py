@@ -54,6 +54,19 @@ def test_an_idle_connection_holds_no_buffer() -> None:
     assert reader.buffer.pending_bytes == 0
 
 
+def test_a_buffer_is_released_early_only_when_all_of_it_is_served() -> None:
+    pool = BufferPool(4)
+    buffer, data = FrameBuffer(pool, REQUEST_BYTES_MAX), 2 * frame(b"whole---")
+    buffer.writable()[: len(data)] = data
+    buffer.received(len(data))
+    buffer.next_frame()
+    assert not buffer.release_if_served()
+    buffer.next_frame()
+    assert buffer.release_if_served()
+    assert not buffer.release_if_served()
+    assert pool.free_count == 1
+
+
 def test_half_a_frame_keeps_the_buffer_and_is_completed() -> None:
     reader = Reader()
     data = frame(b"abcdefghij")

@@ -231,10 +231,10 @@ class MemoryStream:
             raise StreamClosed("the other end is gone")
         return message
 
-    async def write(self, message: bytes) -> None:
+    async def write(self, *parts: bytes) -> None:
         if self.closed or self.peer is None:
             raise StreamClosed("closed")
-        self.peer.incoming.put_nowait(message)
+        self.peer.incoming.put_nowait(b"".join(parts))
         await asyncio.sleep(0)
 
     def close(self) -> None:

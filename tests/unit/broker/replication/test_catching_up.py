@@ -29,7 +29,8 @@ def small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def told(session: LeaderSession) -> list[tuple[int, int, bytes]]:
     found: list[tuple[int, int, bytes]] = []
-    while (message := session.next_message()) is not None:
+    while (parts := session.next_message()) is not None:
+        message = b"".join(parts)
         found.extend(
             (kind, number, bytes(body)) for kind, number, body in frames.iter_frames(message)
         )

@@ -61,7 +61,7 @@ class Pair:
             if to_leader is not None:
                 self.at_leader.receive(to_leader)
             if to_follower is not None:
-                self.session.receive(to_follower)
+                self.session.receive(b"".join(to_follower))
         raise AssertionError("no end of talk")
 
     def both_lead(self, leader_id: int, leader_epoch: int) -> None:

@@ -26,7 +26,7 @@ def following(host: Host, *partitions: Partition) -> LeaderSession:
 
 def data_frames(session: LeaderSession) -> int:
     """In the next message; 0 when there is none."""
-    message = session.next_message() or b""
+    message = b"".join(session.next_message() or ())
     return sum(kind == frames.DATA for kind, _, _ in frames.iter_frames(message))
 
 

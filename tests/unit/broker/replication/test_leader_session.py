@@ -41,7 +41,8 @@ def ask(
 def told(session: LeaderSession) -> list[tuple[int, int, bytes]]:
     """All frames that the session has to send now."""
     found: list[tuple[int, int, bytes]] = []
-    while (message := session.next_message()) is not None:
+    while (parts := session.next_message()) is not None:
+        message = b"".join(parts)
         found.extend(
             (kind, number, bytes(body)) for kind, number, body in frames.iter_frames(message)
         )

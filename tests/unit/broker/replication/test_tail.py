@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+from broker.network.limits import NetworkLimits
 from broker.replication import tail
 from broker.replication.tail import Tail, TailBudget
 
@@ -54,6 +55,10 @@ def test_never_more_than_a_partitions_share() -> None:
     kept = filled(budget, 5, tail.PARTITION_BYTES_MAX // 2)
     assert budget.free_bytes >= 9 * tail.PARTITION_BYTES_MAX
     assert kept.read(8, 1) is not None
+
+
+def test_the_waiting_requests_of_one_connection_fit() -> None:
+    assert NetworkLimits().connection_bytes_max + 2**20 <= tail.PARTITION_BYTES_MAX
 
 
 def test_a_gap_ends_what_was_kept() -> None:

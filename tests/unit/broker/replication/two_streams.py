@@ -77,7 +77,7 @@ class Link:
         if to_leader is not None:
             self.leader.receive(to_leader)
         if to_follower is not None:
-            self.follower.receive(to_follower)
+            self.follower.receive(b"".join(to_follower))
         return to_leader is not None or to_follower is not None
 
 
