@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import logging
 import os
+from collections import Counter
 from dataclasses import dataclass
 
 from ottla.core.errors import DecodeError
@@ -350,8 +351,8 @@ class _Loader:
         """Raise DecodeError if the offset or the leader epoch jumps in this batch alone.
 
         No CRC covers these fields. If the next batch continues as if there was no jump, this batch
-        is the damaged one. So is the very last batch, if its offset is wrong by one bit and the
-        topic is not compacted. `is_last`: whether the log ends with this segment.
+        is the damaged one. So is the very last batch, if its offset is wrong by one bit and
+        compaction cannot explain that. `is_last`: whether the log ends with this segment.
         """
         is_gap = header.base_offset > segment.next_offset
         try:
@@ -360,7 +361,10 @@ class _Loader:
             )
         except (DecodeError, StopIteration):
             is_one_bit = (header.base_offset ^ segment.next_offset).bit_count() == 1
-            is_damaged = is_one_bit and is_last and not (self._config.compacts or self._clean)
+            # No gap spans the recovery point, since a batch ended there.
+            is_synced = segment.next_offset < self._recovery_point
+            may_have_gap = (self._config.compacts or self._foreign) and not is_synced
+            is_damaged = is_one_bit and is_last and not may_have_gap
         else:
             continues = after.base_offset == segment.next_offset + header.last_offset_delta + 1
             falls_back = self._last_epoch <= after.leader_epoch < header.leader_epoch
@@ -414,8 +418,8 @@ class _Loader:
             _, last = filled[-1].locate(log_end_offset - 1)
             if _agrees(self._epochs, first) and _agrees(self._epochs, last):
                 return
+            _refuse_lone_contradiction(self._epochs, filled)
             _log.warning("rebuilding the leader epochs of %s from the log", self._folder)
-            stored = self._epochs.entries
             self._epochs = LeaderEpochCache()
             for segment in filled:
                 for _, header in walk_headers(segment.file, 0, segment.size):
@@ -428,11 +432,6 @@ class _Loader:
                         )
                     if header.leader_epoch >= 0:
                         self._epochs.assign(header.leader_epoch, header.base_offset)
-            if stored and self._epochs.entries[-2:] == (
-                stored[-1],
-                (last.leader_epoch, last.base_offset),
-            ):
-                raise DecodeError(f"only its last batch claims leader epoch {last.leader_epoch}")
         except DecodeError as error:
             raise self._damaged(str(error), self._recovery_point) from error
 
@@ -455,6 +454,18 @@ def _write_again(file: VfsFile, start: int, end: int) -> None:
     while start < end:
         data = file.pread(min(_REWRITE_CHUNK, end - start), start)
         start += file.pwrite(data, start)
+
+
+def _refuse_lone_contradiction(epochs: LeaderEpochCache, segments: list[Segment]) -> None:
+    """Raise DecodeError if all batches but one agree with `epochs`: that batch is damaged."""
+    agreeing = Counter(
+        _agrees(epochs, header)
+        for segment in segments
+        for _, header in walk_headers(segment.file, 0, segment.size)
+        if header.leader_epoch >= 0 and epochs.epoch_at(header.base_offset) is not None
+    )
+    if agreeing[False] == 1 and agreeing[True]:
+        raise DecodeError("one batch has an offset or a leader epoch that does not fit the others")
 
 
 def _agrees(epochs: LeaderEpochCache, header: BatchHeader) -> bool:

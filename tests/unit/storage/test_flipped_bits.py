@@ -9,6 +9,7 @@ from pathlib import Path
 import lmdb
 import pytest
 
+from storage.config import LogConfig
 from storage.errors import LogDamaged
 from storage.lmdb_store import LmdbStore
 from storage.vfs import OpenMode
@@ -99,3 +100,22 @@ def test_a_commit_of_the_first_release_is_no_damage(stored: Path) -> None:
     with closing(LmdbStore(str(stored))) as store:
         store.write({b"other": b"sealed again"})
     assert read(stored) == b"start=6"
+
+
+@pytest.mark.parametrize("policy", ["delete", "compact"])
+def test_a_last_batch_that_jumps_over_the_recovery_point_is_damage(policy: str) -> None:
+    disk = Disk(LogConfig.from_topic_configs({"cleanup.policy": policy}))
+    fill(disk.open(), 4)
+    flip(disk, disk.path(0), 3 * SIZE + OFFSET, 8)
+    with pytest.raises(LogDamaged):
+        disk.restart()
+
+
+@pytest.mark.parametrize(("field", "mask"), [(OFFSET, 8), (EPOCH, 2)])
+def test_a_first_batch_that_alone_contradicts_the_epochs_is_damage(field: int, mask: int) -> None:
+    disk = Disk()
+    fill(disk.open(), 3, leader_epoch=2)
+    fill(disk.open(), 5, leader_epoch=6)
+    flip(disk, disk.path(0), field, mask)
+    with pytest.raises(LogDamaged):
+        disk.restart()
