@@ -32,7 +32,7 @@ TOPIC_SETTINGS = {
     "file.delete.delay.ms": "1000",
 }
 _DRIFT_MAX = 1.1
-_WARM_UP_SECONDS, _PEAK_SECONDS, _LINE_SECONDS = 60.0, 60.0, 60.0
+_WARM_UP_SECONDS, _PEAK_SECONDS, _LINE_SECONDS = 120.0, 60.0, 60.0
 _DRAIN_SECONDS_MAX = 60.0
 _FREE_BYTES_MIN = 5 * GB
 _KEEPS_UP = 0.98  # of the records that were due in an interval
