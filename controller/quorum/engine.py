@@ -120,6 +120,17 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
             # It may be another process with another disk, so it must show again which entries it
             # has.
             self._SyncObj__raftMatchIndex[node] = 0
+        self._maybe_hasten_first_election()
+
+    def _maybe_hasten_first_election(self) -> None:
+        """A new cluster has no leader to wait for. Once all voters are connected, they ask for
+        promises in the order of their ids."""
+        others = [node.id for node in self._SyncObj__otherNodes]
+        if self.raftCurrentTerm == 0 and all(one in self._directories for one in others):
+            ahead = sum(one < self._node_id for one in others)
+            wait_ms = self._timings.first_election_ms + ahead * self._timings.first_election_step_ms
+            soon = library.now() + wait_ms / 1000
+            self._SyncObj__raftElectionDeadline = min(self._SyncObj__raftElectionDeadline, soon)
 
     def peer_disconnected(self, peer_id: int) -> None:
         self._directories.pop(peer_id, None)

@@ -20,6 +20,8 @@ class Timings:
     election_max_ms: int = 600
     gone_election_min_ms: int = 30  # if the leader's process has ended: the others need time to
     gone_election_max_ms: int = 130  # notice it too, and the range lets one voter ask first
+    first_election_ms: int = 20  # in a new cluster: the others need time to connect in return
+    first_election_step_ms: int = 100  # each further voter waits this much longer
     heartbeat_ms: int = 75  # election_min_ms must exceed three heartbeats
     leader_fallback_ms: int = 600
     dial_retry_ms: int = 200

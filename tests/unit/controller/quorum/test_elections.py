@@ -33,6 +33,12 @@ def test_fault_8_a_vote_delivered_twice_counts_once(clock: Clock) -> None:
     assert not candidate.is_ready_leader()  # nobody has its no-op
 
 
+def test_a_new_cluster_does_not_wait_for_the_election_time(clock: Clock) -> None:
+    simulation = Simulation(clock)
+    simulation.run(0.9 * Timings().election_min_ms / 1000)
+    assert simulation.ready_leader() is simulation.voters[1]
+
+
 def test_promises_of_a_majority_allow_one_election() -> None:
     voters = founders(dict.fromkeys((1, 2, 3, 4, 5), ("", 0)))
     elections = Elections(1, 0.3, 0.6, random.Random(1))
