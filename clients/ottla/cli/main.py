@@ -19,7 +19,6 @@ import typer
 from ottla.cli import connection_options
 from ottla.cli.output import fail, say
 from ottla.cli.plugins import PluginGroup
-from ottla.core.deferred_methods import defer_dataclass_methods
 from ottla.core.errors import OttlaError, ProtocolError
 
 FAILED = 1
@@ -36,7 +35,6 @@ _PANELS = {
 
 def main() -> None:
     """Run the command line and end the process."""
-    defer_dataclass_methods()
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             # A character that the terminal's encoding lacks must not end a command half way.

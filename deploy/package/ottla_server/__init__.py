@@ -10,8 +10,6 @@ import gc
 import sys
 from pathlib import Path
 
-from ottla.core.deferred_methods import defer_dataclass_methods
-
 _ROOMS = Path(__file__).parent / "rooms"
 
 
@@ -24,7 +22,6 @@ def open_rooms() -> None:
 def main() -> None:
     """The command `ottla-server`."""
     gc.disable()  # until the node serves: importing creates many objects, and little garbage
-    defer_dataclass_methods()
     open_rooms()
     from broker.main import main
 
