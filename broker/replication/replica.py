@@ -204,6 +204,8 @@ class Replica:
                 else ErrorCode.UNKNOWN_LEADER_EPOCH
             )
         self._check_leads(may_follow)
+        if self.probation is not None and self.probation.leader_epoch < self.leader_epoch:
+            self.probation = None
         if self.probation is not None and not self.probation.may_serve(self.host.clock.now_ms()):
             raise ProtocolError(
                 ErrorCode.NOT_LEADER_OR_FOLLOWER, "the leader waits for another eligible replica"

@@ -115,8 +115,9 @@ class Subscription:
             )
         if not machine.on_subscribe_request(self.follower_id, ask.broker_epoch, request):
             raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, "it has asked anew since")
-        if partition.probation is not None and ask.leader_epoch == machine.leader_epoch:
-            partition.probation.on_follower(
+        probation = partition.probation
+        if probation and probation.leader_epoch == ask.leader_epoch == machine.leader_epoch:
+            probation.on_follower(
                 self.follower_id,
                 partition.host.clock.now_ms(),
                 is_longer=ask.log_end_offset > machine.epoch_start_offset,

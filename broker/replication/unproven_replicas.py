@@ -74,8 +74,12 @@ class UnprovenReplicas:
             return False
         leads_alone = info.isr == (self._node_id,) and bool(info.elr)
         replica = self._find(state.topics[key[0]].name, key[1])
-        if replica is not None:
-            replica.probation = self._probation(replica, info) if leads_alone else None
+        if replica is not None and leads_alone:
+            replica.probation = self._probation(replica, info)
+        elif replica is not None and replica.leader_epoch == info.leader_epoch:
+            # A replica that waits for its slice of this change still leads in the old epoch. Its
+            # probation ends when it applies the new one.
+            replica.probation = None
         return leads_alone or self._node_id in info.elr
 
     def _probation(self, replica: Replica, info: PartitionMetadata) -> Probation | None:

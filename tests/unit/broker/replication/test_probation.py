@@ -37,7 +37,7 @@ class World:
         self.publish(isr=(), elr=(1, 2))
         self.publish(isr=(1,), elr=(2,))
 
-    def publish(self, *, isr: tuple[int, ...], elr: tuple[int, ...]) -> None:
+    def publish(self, *, isr: tuple[int, ...], elr: tuple[int, ...], applied: bool = True) -> None:
         """New metadata, in which the first member of the ISR leads."""
         number, leader_id = next(self.numbers), next(iter(isr), None)
         leader_epoch = self.replica.leader_epoch + (leader_id != self.replica.leader_id)
@@ -46,7 +46,8 @@ class World:
         state.replay(BrokerRegistration(1, 10, bytes(16), (), "", 0, None, False, False, ()))
         state.topics[TOPIC_ID] = TopicMetadata("topic", TOPIC_ID, (info,), False)
         self.cache.install(state, number, 1)
-        self.replica.apply(view_of(info))
+        if applied:
+            self.replica.apply(view_of(info))
 
     def refuses(self, follower_id: int, log_end_offset: int) -> bool:
         """Whether the follower must ask again, and is told neither to append nor to truncate."""
@@ -70,6 +71,13 @@ def test_a_leader_with_a_shorter_log_than_an_eligible_replica_resigns() -> None:
     world.publish(isr=(2,), elr=())
     assert world.unproven.states() == {}
     world.replica.check_leader(-1, may_follow=True)
+
+
+def test_a_leader_that_resigned_truncates_nobody_until_it_applies_the_change() -> None:
+    world = World()
+    assert world.refuses(2, END + 1)
+    world.publish(isr=(2,), elr=(), applied=False)
+    assert world.refuses(2, END + 1)
 
 
 def test_readers_and_other_followers_wait_for_an_eligible_replica() -> None:
