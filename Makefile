@@ -17,6 +17,7 @@ $(READY): pyproject.toml clients/pyproject.toml constraints.txt
 	$(PYTHON) -m venv $(VENV)
 	$(BIN)/python -m pip install -q --disable-pip-version-check 'pip>=25.1'
 	$(BIN)/python -m pip install -q -c constraints.txt -e ./clients -e . --group dev
+	@$(BIN)/python -m compileall -q clients/ottla broker controller storage
 	@touch $@
 
 up: $(READY) ## Start three brokers on loopback; data stays in .ottla/
@@ -111,7 +112,13 @@ bench: $(READY) ## Measure this machine: start, memory, throughput, latency, fai
 bench-storage: $(READY) ## Measure recovery after a crash, and 2,000 partitions
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench_storage
 
-.PHONY: bench-silence
+.PHONY: bench-partitions bench-scale bench-silence
+bench-partitions: $(READY) ## Measure three brokers with many partitions; PARTITIONS=n
+	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.many_partitions --partitions $(or $(PARTITIONS),10000)
+
+bench-scale: $(VENV)/.benchmark-ready ## Measure throughput with 1 to 9 brokers, each on a share of a core; as root
+	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.scale
+
 bench-silence: $(READY) $(KAFKA_JARS)/.ready ## Measure how long a silent node stops writes; TRIES=n ONLY=faults CLIENTS=a,b; as root, needs java and mvn
 	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.benchmark.silence $(if $(TRIES),--tries $(TRIES)) $(if $(ONLY),--only '$(ONLY)') $(if $(CLIENTS),--clients $(CLIENTS))
 
