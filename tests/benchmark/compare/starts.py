@@ -29,6 +29,7 @@ IDLE = Measure(
     limit=40e6 / 2**20,
 )
 IDLE_CPU = Measure("start/idle-cpu", "CPU of three idle nodes", "s/s", lower_is_better=True)
+_SETTLE_SECONDS = 8.0  # Ottla loads the rest of its code five seconds after the start
 _IDLE_SECONDS = 4.0
 _SECONDS_MAX = 240.0
 
@@ -62,7 +63,7 @@ def run(session: Session) -> None:
         wait_first_acknowledged(system, "first")
         session.note(START, time.monotonic() - began)
         session.note(START_CPU, system.cpu_seconds())
-        time.sleep(2)
+        time.sleep(_SETTLE_SECONDS)
         cpu, began = system.cpu_seconds(), time.monotonic()
         time.sleep(_IDLE_SECONDS)
         used = system.cpu_seconds() - cpu
