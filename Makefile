@@ -128,11 +128,15 @@ $(VENV)/.benchmark-ready: $(READY) pyproject.toml
 	@touch $@
 
 .PHONY: bench-compare
-bench-compare: $(VENV)/.benchmark-ready $(KAFKA_JARS)/.ready ## Ottla and Apache Kafka side by side; ONLY=a,b ROUNDS=n MINUTES=n AIMS=1 SHORT=1 RENDER=1; needs java and mvn
-	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.benchmark.compare $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SHORT),--short) $(if $(AIMS),--aims) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RENDER),--render)
+bench-compare: $(VENV)/.benchmark-ready $(KAFKA_JARS)/.ready ## Ottla and Apache Kafka side by side; ONLY=a,b ROUNDS=n MINUTES=n AIMS=1 SHORT=1 RENDER=1 PEER=command; needs java and mvn
+	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.benchmark.compare $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SHORT),--short) $(if $(AIMS),--aims) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RENDER),--render) $(if $(SUSTAINED_MINUTES),--sustained-minutes $(SUSTAINED_MINUTES))
 
 chaos: $(READY) ## Break a cluster at random under load and account for everything; MINUTES=n SEED=s SECURE=1 LOAD=n KINDS=a,b
 	@PYTHONPATH=. $(BIN)/python -m tests.chaos $(if $(SECONDS),--seconds $(SECONDS),--minutes $(or $(MINUTES),2)) $(if $(SEED),--seed $(SEED)) $(if $(CLOCK),--clock) $(if $(LOAD),--load $(LOAD)) $(if $(KINDS),--kinds '$(KINDS)') $(if $(SECURE),--secure)
+
+.PHONY: damage
+damage: $(READY) ## Damage the files of one node, cut its power or move its clock, and account for everything; as root
+	@PYTHONPATH=. $(BIN)/python -m tests.chaos.damage
 
 exactly-once: $(READY) $(if $(filter java,$(CLIENT)),$(KAFKA_JARS)/.ready) ## Consume-transform-produce under kills; SECONDS=n SEED=s SECURE=1 CLIENT=confluent|java
 	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.chaos.exactly_once --client $(or $(CLIENT),confluent) --seconds $(or $(SECONDS),60) $(if $(SEED),--seed $(SEED)) $(if $(SECURE),--secure)

@@ -302,7 +302,7 @@ class BrokerNode:
     async def _serve_follower(self, end: End) -> None:
         assert self.replicas is not None
         try:
-            await self.replicas.service.serve(_LeaderEnd(end), PlaintextCaller())
+            await self.replicas.service.serve(ReplicaEnd(end), PlaintextCaller())
         except (Refused, StreamClosed):
             pass
         finally:
@@ -383,13 +383,6 @@ class BrokerNode:
 
 class _Stopped(Exception):
     """SIGTERM came."""
-
-
-class _LeaderEnd(ReplicaEnd):
-    """A leader writes a message in parts."""
-
-    async def write(self, message: bytes = b"", *more: bytes) -> None:
-        await super().write(b"".join((message, *more)))
 
 
 def _context(kind: str) -> RequestContext:

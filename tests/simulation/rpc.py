@@ -164,9 +164,9 @@ class ReplicaEnd:
         assert isinstance(message, bytes)
         return message
 
-    async def write(self, message: bytes) -> None:
+    async def write(self, *parts: bytes) -> None:
         try:
-            await self._end.write(message)
+            await self._end.write(b"".join(parts))
         except Closed as closed:
             raise StreamClosed(str(closed)) from None
 
