@@ -147,9 +147,6 @@ class Journal:
             raise damaged(path, str(error)) from error
         if (found.header.node_id, found.header.directory_id) != (node_id, directory_id):
             raise damaged(path, "it belongs to another voter or directory")
-        if len(content) < preallocated_bytes:
-            # No crash shortens the file. The voter may have lost votes and acknowledged entries.
-            raise damaged(path, f"it was cut short to {len(content)} bytes")
         journal = cls(
             vfs, folder, found.header, preallocated_bytes=preallocated_bytes, incarnation=0
         )
@@ -159,6 +156,9 @@ class Journal:
             journal._check_committed()
         except DecodeError as error:
             raise damaged(path, str(error)) from error
+        if len(content) < preallocated_bytes:
+            # No crash shortens the file. The voter may have lost votes and acknowledged entries.
+            raise damaged(path, f"it was cut short to {len(content)} bytes")
         journal._file = vfs.open(path, OpenMode.WRITE)
         journal._size = len(content)
         journal._end = journal._durable = found.end
