@@ -173,6 +173,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self._onTick(0.0)
         if not self._SyncObj__otherNodes and self._last_index() > self.raftCommitIndex:
             self._onTick(0.0)  # a quorum of one commits what it just appended
+        self.members.note_commit(self.raftCommitIndex)
         self._flush()
         return self._seconds_to_next_turn()
 

@@ -6,6 +6,7 @@ messages from the nodes below. Otherwise a voter that was away would never learn
 made without it:
 
 - the *learner*: a node to which the leader sends the log before it may become a voter;
+- a voter whose removal is not committed yet: it may be the next leader, and undo the removal;
 - the voters of a later, committed set, which another voter sent with a response or a refusal;
 - the voters that the settings name, until this voter hears from a leader in the current set.
 
@@ -43,6 +44,7 @@ class Members:
         self._is_founder = is_founder
         self._configured = configured
         self._history = VoterHistory(0, configured)
+        self._commit_index = 0
         self._told: tuple[int, VoterSet] | None = None
         self._settled = False  # this voter has heard from a leader in the current set
 
@@ -83,6 +85,12 @@ class Members:
         self._history.truncate(index)
         self._on_new_set()
         return True
+
+    def note_commit(self, commit_index: int) -> None:
+        """The entries up to `commit_index`, inclusive, are committed."""
+        if self._commit_index < min(commit_index, self.index):
+            self.changed = True
+        self._commit_index = commit_index
 
     def _on_new_set(self) -> None:
         if self._told is not None and self._told[0] <= self.index:
@@ -141,7 +149,10 @@ class Members:
 
     def _known_sets(self) -> list[VoterSet]:
         learner, told = self.learner, self._told
-        found = [self.voters]
+        current, (_, committed) = self.voters, self.at(self._commit_index)
+        found = [current]
+        if leaving := {one: node for one, node in committed.voters.items() if one not in current}:
+            found.append(VoterSet(leaving))
         if learner is not None:
             found.append(VoterSet(dict([learner])))
         if told is not None:

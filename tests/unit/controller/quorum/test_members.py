@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from controller.quorum.commands import encode_voters
 from controller.quorum.description import describe_quorum
 from controller.quorum.library import REGULAR
@@ -42,12 +44,14 @@ def test_a_fourth_voter_counts(clock: Clock) -> None:
     assert simulation.ready_leader() is None
 
 
-def test_a_set_holds_from_its_append_and_goes_with_it(clock: Clock) -> None:
+@pytest.mark.parametrize("which", [0, 1])
+def test_a_set_holds_from_its_append_and_goes_with_it(clock: Clock, which: int) -> None:
+    """In one of the two cases, the voter that was to be removed becomes the leader."""
     simulation = _known(clock)
     leader = simulation.leader()
     simulation.isolate(leader.voter_id)
     told: list[Outcome] = []
-    victim = _others(simulation, leader)[0].voter_id
+    victim = _others(simulation, leader)[which].voter_id
     leader.running.changes.remove(
         victim, None, now=clock.seconds, deadline=clock.seconds + 5, done=told.append
     )
