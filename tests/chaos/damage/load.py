@@ -9,6 +9,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from confluent_kafka import KafkaException
+
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic
 from tests.chaos.checker import Kind, check_topic
@@ -112,7 +114,10 @@ class Load:
     def finish(self) -> None:
         """Stop the producers, and let the reader read all that they wrote."""
         while len(self._clients) > 1:
-            self._clients.pop().finish()
+            try:
+                self._clients.pop().finish()
+            except (KafkaException, SystemError) as error:  # how librdkafka reports a fatal error
+                self._result.problems.append(f"a producer ended: {error.__cause__ or error}")
         if behind := wait_read(list(self._topics.values()), ["reader"], WAIT_SECONDS_MAX):
             self._result.problems.append(behind)
         self._clients.pop().finish()
