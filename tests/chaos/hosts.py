@@ -142,6 +142,7 @@ class HostedCluster(AddressedCluster):
             "FAKETIME_CACHE_DURATION": "1",
             "FAKETIME_DISABLE_SHM": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # else timed waits of threads spin
         }
         with patch.dict(os.environ, environment):
             yield
