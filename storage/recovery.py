@@ -107,6 +107,8 @@ class _Loader:
         self._last_epoch = -1  # the highest leader epoch of the batches read so far
         self._newest_epoch = -1  # the newest leader epoch in `_epochs`
         self._foreign = False
+        # Without recovery points the scan covers old data, which had any cleanup.policy.
+        self._may_be_compacted = config.compacts or directory.checkpoints_lost
         self._transactions_damaged = False
 
     def load(self) -> LoadedLog:
@@ -361,9 +363,11 @@ class _Loader:
             )
         except (DecodeError, StopIteration):
             is_one_bit = (header.base_offset ^ segment.next_offset).bit_count() == 1
-            # No gap spans the recovery point, since a batch ended there.
-            is_synced = segment.next_offset < self._recovery_point
-            may_have_gap = (self._config.compacts or self._foreign) and not is_synced
+            if segment.next_offset < self._recovery_point:
+                # No gap spans the recovery point, since a batch ended there.
+                may_have_gap = header.next_offset <= self._recovery_point
+            else:
+                may_have_gap = self._may_be_compacted or self._foreign
             is_damaged = is_one_bit and is_last and not may_have_gap
         else:
             continues = after.base_offset == segment.next_offset + header.last_offset_delta + 1
@@ -374,6 +378,7 @@ class _Loader:
                 f"the batch at byte {segment.size} of {segment.path}.log has offset "
                 f"{header.base_offset} and leader epoch {header.leader_epoch}, which do not fit"
             )
+        self._may_be_compacted |= is_gap
 
     def _drop(self, bases: list[int]) -> None:
         """Remove the segments after the end of the log, the last one first."""
