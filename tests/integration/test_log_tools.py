@@ -37,6 +37,9 @@ def test_nothing_is_found_in_a_sound_cluster(
     cluster: Cluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     done = threading.Event()
+    # Each check reads all that was written during the earlier ones. Without a limit, their
+    # durations grow exponentially.
+    records_max = 0
 
     def write() -> None:
         producer = confluent_kafka.Producer(
@@ -44,6 +47,9 @@ def test_nothing_is_found_in_a_sound_cluster(
         )
         number = 0
         while not done.is_set():
+            if number >= records_max:
+                done.wait(0.01)
+                continue
             producer.produce("busy", key=f"{number % 10}", value=bytes(200))
             number += 1
             if number % 200 == 0:
@@ -54,6 +60,7 @@ def test_nothing_is_found_in_a_sound_cluster(
     writer.start()
     try:
         for _ in range(5):
+            records_max += 5_000
             code = verify(*folders(cluster))
             shown = capsys.readouterr().out
             assert code == 0, shown
