@@ -363,11 +363,9 @@ class _Loader:
             )
         except (DecodeError, StopIteration):
             is_one_bit = (header.base_offset ^ segment.next_offset).bit_count() == 1
-            if segment.next_offset < self._recovery_point:
-                # No gap spans the recovery point, since a batch ended there.
-                may_have_gap = header.next_offset <= self._recovery_point
-            else:
-                may_have_gap = self._may_be_compacted or self._foreign
+            # No gap spans the recovery point, since a batch ended there.
+            is_synced = segment.next_offset < self._recovery_point
+            may_have_gap = (self._may_be_compacted or self._foreign) and not is_synced
             is_damaged = is_one_bit and is_last and not may_have_gap
         else:
             continues = after.base_offset == segment.next_offset + header.last_offset_delta + 1

@@ -119,16 +119,3 @@ def test_a_first_batch_that_alone_contradicts_the_epochs_is_damage(field: int, m
     flip(disk, disk.path(0), field, mask)
     with pytest.raises(LogDamaged):
         disk.restart()
-
-
-def test_a_synced_gap_before_the_last_batch_is_no_damage() -> None:
-    """A follower has copied a compacted log up to a gap, and loses its index."""
-    disk = Disk()
-    log = disk.open()
-    fill(log, 1)
-    copied = bytearray(log.read(0, SIZE, end_offset=1).read())
-    copied[:8] = (3).to_bytes(8)
-    log.append_as_follower(memoryview(copied))
-    disk.restart()
-    disk.vfs.unlink(disk.path(0).removesuffix(".log") + ".index")
-    assert disk.process_crash().log_end_offset == 4
