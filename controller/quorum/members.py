@@ -149,10 +149,10 @@ class Members:
 
     def _known_sets(self) -> list[VoterSet]:
         learner, told = self.learner, self._told
-        current, (_, committed) = self.voters, self.at(self._commit_index)
-        found = [current]
-        if leaving := {one: node for one, node in committed.voters.items() if one not in current}:
-            found.append(VoterSet(leaving))
+        found = [current := self.voters]
+        if self._commit_index < self.index:
+            committed = self.at(self._commit_index)[1].voters
+            found.append(VoterSet({one: committed[one] for one in committed if one not in current}))
         if learner is not None:
             found.append(VoterSet(dict([learner])))
         if told is not None:
