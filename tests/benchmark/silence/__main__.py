@@ -14,8 +14,10 @@ import random
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
+from ottla.client.admin import Admin
 from tests.benchmark.measure import Measure, print_table
 from tests.benchmark.silence.probes import CLIENTS, PARTITIONS, TOPIC, Probe
 from tests.chaos import namespaces
@@ -73,17 +75,22 @@ def wait_written(probes: list[Probe], since: float) -> None:
         wait(lambda probe=probe: probe.has_written_since(since), f"{probe.client} writes")
 
 
+def is_whole(address: str) -> bool:
+    """Whether this broker reports preferred leaders and complete ISRs."""
+    with Admin(address) as admin:
+        partitions = admin.describe_topic(TOPIC).partitions
+    return all(p.leader_id == p.replicas[0] and len(p.isr) == len(p.replicas) for p in partitions)
+
+
 def try_fault(
     fault: str, cluster: HostedCluster, network: Network, probes: list[Probe]
 ) -> Iterator[tuple[str, float]]:
     """The gaps of one try, each with the name of its measure."""
 
-    def leaders() -> list[int]:
-        return [cluster.leader(TOPIC, index) for index in range(PARTITIONS)]
-
-    cluster.wait_in_sync(TOPIC)
-    wait(lambda: len(set(leaders())) == PARTITIONS, "the preferred leaders are back")
-    led_by = leaders()
+    # A node that has just returned still reports the leaders from before its fault.
+    for node in cluster.node_ids:
+        wait(partial(is_whole, cluster.address(node)), "the preferred leaders are back")
+    led_by = [cluster.leader(TOPIC, index) for index in range(PARTITIONS)]
     wait_written(probes, time.monotonic() + 1 + random.random())  # out of step with heartbeats
     with harm(fault, cluster, network) as victim:
         began_at = time.monotonic()
