@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 import grpc
 
 from ottla.certificates.names import identity
+
+_RENEWAL_PAUSE_SECONDS: Final = 0.25
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +24,11 @@ class PemContents:
 
     def channel_credentials(self) -> grpc.ChannelCredentials:
         return grpc.ssl_channel_credentials(self.authority, self.private_key, self.certificate)
+
+    def server_configuration(self) -> grpc.ServerCertificateConfiguration:
+        return grpc.ssl_server_certificate_configuration(
+            [(self.private_key, self.certificate)], root_certificates=self.authority
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,20 +44,32 @@ class QuorumTls:
     """Whether this voter uses TLS when it calls others."""
 
     def server_credentials(self) -> grpc.ServerCredentials:
-        """Credentials that ask `pem` before each handshake."""
+        """Credentials that ask `pem` before each handshake.
+
+        When gRPC receives a configuration, it frees its TLS context, even if another thread is just
+        starting a handshake with it. That crashes the process (ssl_security_connector.cc in 1.85).
+        So gRPC receives a configuration only if the files have changed, and only after a pause.
+        During the pause, gRPC's lock stops new handshakes, and earlier ones take their reference.
+        """
+        in_use = self.pem()
+
+        def renewed() -> grpc.ServerCertificateConfiguration | None:
+            nonlocal in_use
+            pem = self.pem()
+            if pem == in_use:
+                return None
+            in_use = pem
+            time.sleep(_RENEWAL_PAUSE_SECONDS)
+            return pem.server_configuration()
+
         return grpc.dynamic_ssl_server_credentials(
-            self._configuration(), self._configuration, require_client_authentication=True
+            in_use.server_configuration(),
+            renewed,  # type: ignore[arg-type]  # the stubs lack None, which means "unchanged"
+            require_client_authentication=True,
         )
 
     def channel_credentials(self) -> grpc.ChannelCredentials:
         return self.pem().channel_credentials()
-
-    def _configuration(self) -> grpc.ServerCertificateConfiguration:
-        # gRPC takes the configuration over, so each handshake needs one of its own.
-        pem = self.pem()
-        return grpc.ssl_server_certificate_configuration(
-            [(pem.private_key, pem.certificate)], root_certificates=pem.authority
-        )
 
 
 def certificate_names(context: Any) -> set[str]:
