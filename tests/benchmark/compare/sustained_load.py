@@ -128,8 +128,8 @@ def _send(bootstrap: str, topic: str, counters: Counters, parent: int) -> None:
             counters.skipped += schedule.skip_late(now_ms)
             if schedule.due_ms <= now_ms and unread < _UNREAD_MAX:
                 due = schedule.take()
+        producer.poll(0)  # acknowledged records stay in the producer's queue until this call
         if due is None:
-            producer.poll(0)
             time.sleep(0.001)
             continue
         due_ms, count = due
