@@ -133,6 +133,7 @@ async def _check_and_answer(
     check: Coroutine[object, object, None],
 ) -> Answer:
     await check
+    await services.metadata_turns.wait(services.clock)  # many requests wait for the same check
     return _shared_answer(services, context, asked)
 
 

@@ -14,6 +14,7 @@ from broker.handlers.deadlines import Deadlines
 from broker.measures.error_counts import ErrorCounts
 from broker.security.authorizer import AllowAll, Authorizer
 from broker.transactions.producer_ids import ProducerIds
+from ottla.core.slicing import SharedTurns
 
 if TYPE_CHECKING:
     from broker.control.client import ControllerClient
@@ -81,5 +82,6 @@ class BrokerServices:
     telemetry: TelemetryReceiver | None = None
     """None if this node publishes no metrics. It then accepts none from clients."""
     metadata_answers: MetadataAnswers = field(default_factory=MetadataAnswers)
+    metadata_turns: SharedTurns = field(default_factory=SharedTurns)
     producer_ids: ProducerIds = field(default_factory=ProducerIds)
     topic_creation: TopicCreation = field(default_factory=TopicCreation)

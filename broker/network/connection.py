@@ -9,7 +9,8 @@ The connection stops serving requests while
 - too many bytes of responses wait until the peer receives them (`unsent_bytes_max`), or
 - the client exceeds a quota and has to pause (KIP-219), or
 - the client is authenticating, and the response to its last request is not ready, or
-- the node's account has no room for a large frame.
+- the node's account has no room for a large frame, or
+- it has used its share of this turn of the event loop.
 
 The connection then also stops reading, so that TCP slows the peer down. Frames that were already
 received stay in the buffer. When the reason for such a stop ends, `_serve` is called again.
@@ -44,6 +45,7 @@ from broker.security.sasl.listener import SaslListener
 from broker.security.session import Session
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
+from ottla.core.slicing import TURN_MS
 from ottla.protocol.api import ApiKey
 
 logger = logging.getLogger(__name__)
@@ -319,6 +321,7 @@ class Connection(asyncio.BufferedProtocol):
     def _serve_round(self) -> None:
         frames = self._frames
         out = bytearray()
+        ends_ms = None
         try:
             while self._has_room():
                 frame = frames.next_frame()
@@ -346,6 +349,13 @@ class Connection(asyncio.BufferedProtocol):
                 if self._is_reading and self._sasl is None and frames.release_if_served():
                     self._flush(out)  # the usual end of a round; the next read checks the limits
                     return
+                if is_answered and exchange.answer is None:
+                    continue  # with acks=0, the peer may close before the rest would be served
+                now_ms = self._host.clock.now_ms()
+                ends_ms = ends_ms or now_ms + TURN_MS
+                if now_ms >= ends_ms:
+                    self._loop.call_soon(self._on_room)
+                    break
         except (DecodeError, CloseConnection) as error:
             self._flush(out)
             self.end(str(error))

@@ -23,6 +23,7 @@ from broker.network.limits import BufferPool, NetworkLimits, NodeAccount
 from broker.quotas.table import Client, QuotaKind
 from broker.security.authorizer import AllowAll
 from ottla.core.clock import ManualClock
+from ottla.core.slicing import TURN_MS
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
 from ottla.protocol.messages.heartbeat_response import HeartbeatResponse
@@ -117,6 +118,21 @@ def test_the_answers_of_one_read_leave_in_one_write() -> None:
         assert len(f.transport.written) == 1
         assert f.answered == [0, 1, 2, 3, 4]
         assert f.host.pool.free_count == 1
+
+    run(test)
+
+
+def test_costly_requests_of_one_read_are_spread_over_turns_of_the_loop() -> None:
+    async def test() -> None:
+        def handler(number: int) -> HeartbeatResponse:
+            f.host.clock.advance(TURN_MS)
+            return HeartbeatResponse()
+
+        f = Fixture(handler).connect()
+        f.feed(b"".join(heartbeat(number) for number in range(5)))
+        for count in (2, 4, 5):
+            assert f.answered == [*range(count)]
+            await asyncio.sleep(0)
 
     run(test)
 
