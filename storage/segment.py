@@ -32,7 +32,7 @@ from storage.indexes import (
 from storage.scan import FAR_WINDOW, NEAR_WINDOW, walk_headers
 from storage.sparse_indexes import SparseIndexes
 from storage.transaction_index import TransactionIndex
-from storage.vfs import Buffer, OpenMode, Vfs, VfsFile, write_all
+from storage.vfs import Buffer, OpenMode, Vfs, VfsFile, waiting_for_disk, write_all
 
 _log = logging.getLogger(__name__)
 
@@ -283,6 +283,7 @@ class Segment:
 
     # Changing
 
+    @waiting_for_disk()
     def rebuild_indexes(self, index_interval_bytes: int) -> None:
         """Rebuild both indexes from the batch headers up to `next_offset`.
 

@@ -18,6 +18,7 @@ from broker.coordinator.replicated_partition import ReplicatedPartition
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader, iter_headers, iter_records
 from ottla.record.control import ControlRecordType, control_record_type
+from storage.lookups import when_cached
 
 READ_BYTES_MAX: Final = 262_144
 """The most bytes of one read. A larger batch is read whole."""
@@ -51,15 +52,19 @@ async def replay_log(
     offset = partition.log_start_offset
     count = skipped = 0
     slice_end = now_ns() + SLICE_NS
-    while offset < partition.log_end_offset:
+
+    def read() -> bytes:
         _check_epoch(partition, leader_epoch)
         batches = partition.read(
             offset, READ_BYTES_MAX, committed_only=False, at_least_one=True, to_log_end=True
         )
         if batches is None:
             raise DecodeError(f"nothing to read at offset {offset} below the log end")
+        return batches.read()
+
+    while offset < partition.log_end_offset:
         before = offset
-        data = batches.read()
+        data = await when_cached(read)
         for position, header in iter_headers(data):
             if header.is_control:
                 _replay_marker(machine, data, position, header)

@@ -21,8 +21,11 @@ the wait at once.
 
 from __future__ import annotations
 
+import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from broker.coordinator.answers import answer_when_done
 from broker.discovery.endpoints import leader_hint, live_endpoint
 from broker.fetching.divergence import diverging_epoch
 from broker.fetching.message_sets import BYTES_MAX, VERSION_MAX, MessageSet, message_set
@@ -46,6 +49,8 @@ from ottla.protocol.messages.fetch_response import (
     NodeEndpoint,
     PartitionData,
 )
+from storage.lookups import when_cached
+from storage.vfs import NotCached, from_cache
 
 if TYPE_CHECKING:
     from broker.handlers.services import BrokerServices
@@ -76,10 +81,27 @@ def handle(services: BrokerServices, context: RequestContext, request: FetchRequ
     except ProtocolError as error:
         return FetchResponse(error_code=int(error.code))
     fetch = Fetch(services, context, request, fetched)
-    reads = fetch.read_all()
+    try:
+        reads = from_cache(fetch.read_all)
+    except NotCached:
+        # A lost connection cancels a future, but would let a coroutine wait for `max_wait_ms`.
+        return answer_when_done(
+            asyncio.create_task(_from_disk(fetch)),
+            lambda response: response,
+            partial(fail, request, context.api_version),
+        )
     if fetch.is_satisfied(reads):
         return fetch.response(reads)
     return Poll(fetch, reads).answer
+
+
+async def _from_disk(fetch: Fetch) -> FetchResponse:
+    await fetch.load_all()
+    # Read all partitions again in one step, so that a poll misses no change during the loading.
+    reads = await when_cached(fetch.read_all)
+    if fetch.is_satisfied(reads):
+        return fetch.response(reads)
+    return await Poll(fetch, reads).answer
 
 
 def fail(
@@ -239,6 +261,13 @@ class Fetch:
                 left -= read.size
             reads.append(read)
         return reads
+
+    async def load_all(self) -> None:
+        """Load what `read_all` needs into the page cache, one partition at a time."""
+        left = self._bytes_max
+        for asked in list(self.fetched):
+            read = await when_cached(partial(self.read, asked, left, left == self._bytes_max))
+            left -= read.size
 
     def is_satisfied(self, reads: list[Read]) -> bool:
         """Whether the response can be sent without waiting for more records."""

@@ -19,6 +19,7 @@ offset is -1.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.handlers.spec import Answer, HandlerSpec, RequestContext
@@ -31,6 +32,8 @@ from ottla.protocol.messages.list_offsets_response import (
     ListOffsetsResponse,
     ListOffsetsTopicResponse,
 )
+from storage.lookups import when_cached
+from storage.vfs import NotCached, from_cache
 
 if TYPE_CHECKING:
     from broker.handlers.services import BrokerServices
@@ -53,28 +56,52 @@ _SINCE_VERSION: Final = {
 def handle(
     services: BrokerServices, context: RequestContext, request: ListOffsetsRequest
 ) -> Answer:
-    version = context.api_version
-    committed_only = request.isolation_level == 1
-    topics = []
-    for topic in request.topics:
-        results = []
-        for asked in topic.partitions:
-            result = ListOffsetsPartitionResponse(partition_index=asked.partition_index)
-            results.append(result)
-            try:
-                partition = services.replicas.partition(topic.name, asked.partition_index)
-                partition.check_leader(asked.current_leader_epoch)
-                timestamp, offset, epoch = _find(partition, asked, committed_only, version)
-            except ProtocolError as error:
-                result.error_code = int(error.code)
-                continue
-            if version == 0:
-                result.old_style_offsets = [offset] if offset >= 0 else []
-            else:
-                result.timestamp, result.offset = timestamp, offset
-                result.leader_epoch = epoch if version >= 4 else -1
-        topics.append(ListOffsetsTopicResponse(topic.name, results))
-    return ListOffsetsResponse(topics=topics)
+    result = partial(_result, services, context.api_version, request.isolation_level == 1)
+
+    def response() -> ListOffsetsResponse:
+        return ListOffsetsResponse(
+            topics=[
+                ListOffsetsTopicResponse(
+                    topic.name, [result(topic.name, p) for p in topic.partitions]
+                )
+                for topic in request.topics
+            ]
+        )
+
+    async def from_disk() -> ListOffsetsResponse:
+        topics = []
+        for topic in request.topics:
+            results = [await when_cached(partial(result, topic.name, p)) for p in topic.partitions]
+            topics.append(ListOffsetsTopicResponse(topic.name, results))
+        return ListOffsetsResponse(topics=topics)
+
+    try:
+        return from_cache(response)
+    except NotCached:
+        return from_disk()
+
+
+def _result(
+    services: BrokerServices,
+    version: int,
+    committed_only: bool,
+    topic: str,
+    asked: ListOffsetsPartition,
+) -> ListOffsetsPartitionResponse:
+    result = ListOffsetsPartitionResponse(partition_index=asked.partition_index)
+    try:
+        partition = services.replicas.partition(topic, asked.partition_index)
+        partition.check_leader(asked.current_leader_epoch)
+        timestamp, offset, leader_epoch = _find(partition, asked, committed_only, version)
+    except ProtocolError as error:
+        result.error_code = int(error.code)
+        return result
+    if version == 0:
+        result.old_style_offsets = [offset] if offset >= 0 else []
+    else:
+        result.timestamp, result.offset = timestamp, offset
+        result.leader_epoch = leader_epoch if version >= 4 else -1
+    return result
 
 
 def fail(

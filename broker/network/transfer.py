@@ -10,8 +10,8 @@ outbox therefore duplicates the descriptor, and watches the duplicate until the 
 With TLS, slices are read in chunks and written like other bytes.
 
 Sendfile would block the event loop while it reads from the disk. So the outbox first checks whether
-the last byte of each chunk is in the page cache. If it is not, a small pool of threads reads the
-chunk ahead, and the outbox continues when that is done.
+all of a chunk is in the page cache. If it is not, a small pool of threads reads the chunk ahead,
+and the outbox continues when that is done.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from typing import Final, Protocol, TypeAlias, runtime_checkable
 
-from storage.vfs import is_cached
+from storage.vfs import is_cached, read_if_cached
 
 CHUNK_BYTES: Final = 1024 * 1024
 """The most that one sendfile call sends, and one read-ahead reads. TLS uses a quarter of it."""
@@ -50,13 +50,14 @@ Part: TypeAlias = "bytes | bytearray | memoryview | FileSlice"
 
 
 class _Sending:
-    """How far a slice has been sent."""
+    """How far a slice has been sent, and how far it has been found in the page cache."""
 
-    __slots__ = ("sent", "source")
+    __slots__ = ("cached", "sent", "source")
 
     def __init__(self, source: FileSlice) -> None:
         self.source = source
         self.sent = 0
+        self.cached = 0
 
 
 class Outbox:
@@ -215,17 +216,16 @@ class Outbox:
         try:
             descriptor = source.fileno()
             position = source.position + sending.sent
-            if self._sendfile:
-                count = min(left, CHUNK_BYTES)
-                if not is_cached(descriptor, position + count - 1):
+            count = sending.cached - sending.sent
+            if not count:
+                count = min(left, CHUNK_BYTES if self._sendfile else TLS_CHUNK_BYTES)
+                sending.cached += count
+                if not is_cached(descriptor, position, count):
                     self._read_ahead(descriptor, position, count)
                     return 0
+            if self._sendfile:
                 sent = os.sendfile(self._socket().fileno(), descriptor, position, count)
             else:
-                count = min(left, TLS_CHUNK_BYTES)
-                if not is_cached(descriptor, position + count - 1):
-                    self._read_ahead(descriptor, position, count)
-                    return 0
                 data = os.pread(descriptor, count, position)
                 sent = len(data)
                 self._transport.write(data)
@@ -289,10 +289,7 @@ def read_cached(source: FileSlice) -> bytes | None:
     if size > INLINE_BYTES:
         return None
     try:
-        descriptor = source.fileno()
-        if not is_cached(descriptor, source.position + size - 1):
-            return None
-        data = os.pread(descriptor, size, source.position)
+        data = read_if_cached(source.fileno(), source.position, size)
     except (OSError, ValueError):
         return None  # the outbox meets the same error and closes the connection with its reason
-    return data if len(data) == size else None
+    return data if data is not None and len(data) == size else None

@@ -46,7 +46,7 @@ class ColdReads:
 
     def is_cached(self, found: LogSlice) -> bool:
         try:
-            return is_cached(found.fileno(), found.position + found.size - 1)
+            return is_cached(found.fileno(), found.position, found.size)
         except io.UnsupportedOperation:
             return True  # a file in memory
         except OSError:

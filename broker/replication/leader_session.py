@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from functools import partial
 
 from broker.replication import frames
 from broker.replication.cold_reads import SliceReader
@@ -28,9 +28,9 @@ from broker.replication.truncation import Diverging, Matched, ResetTo
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-
-if TYPE_CHECKING:
-    from storage.log import LogSlice
+from storage.lookups import LOADS_MAX
+from storage.slices import LogSlice
+from storage.vfs import NotCached, from_cache
 
 logger = logging.getLogger(__name__)
 
@@ -307,17 +307,21 @@ class LeaderSession:
         if subscription.read is not None:
             batches, subscription.read = subscription.read, None
             return [batches], next_offset_of(batches)
-        found = subscription.find(bytes_max)
+        find = partial(subscription.find, bytes_max)
+        try:
+            found = from_cache(find) if subscription.loads < LOADS_MAX else find()
+        except NotCached as missing:
+            wanted = LogSlice(missing.file, missing.position, missing.size, 0, 0)
+            self._read_cold(subscription, wanted, is_for_look_up=True)
+            return None
+        subscription.loads = 0
         if subscription.belongs_elsewhere(found):
             self._send_elsewhere(subscription)
             return None
         if found is None or isinstance(found, tuple):
             return found
         if not self._reader.is_cached(found):
-            if self._cold_reads < COLD_READS_MAX:
-                self._read_cold(subscription, found)
-            else:
-                self._queue.add(subscription)
+            self._read_cold(subscription, found, is_for_look_up=False)
             return None
         try:
             batches = found.read()
@@ -325,12 +329,22 @@ class LeaderSession:
             subscription.fail_reading(error)
         return [batches], next_offset_of(batches)
 
-    def _read_cold(self, subscription: Subscription, found: LogSlice) -> None:
+    def _read_cold(
+        self, subscription: Subscription, found: LogSlice, *, is_for_look_up: bool
+    ) -> None:
+        """Read in a thread: batches to send, or bytes that a look-up needs in the page cache."""
+        if self._cold_reads >= COLD_READS_MAX:
+            self._queue.add(subscription)
+            return
+
         def done(read: bytes | OSError) -> None:
             self._cold_reads -= 1
             subscription.reading = False
             if not subscription.active:
                 pass  # even an error: the partition can have another log by now
+            elif is_for_look_up:
+                subscription.loads += 1
+                self._queue.add(subscription)
             elif isinstance(read, bytes):
                 subscription.read = read
                 self._queue.add(subscription)

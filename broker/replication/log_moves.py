@@ -21,11 +21,12 @@ from broker.replication.throttle import Throttle
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.errors import DISK_FULL
+from storage.lookups import when_cached
 
 if TYPE_CHECKING:
     from broker.replication.replica import Replica
     from storage.directory import LogDirectory
-    from storage.log import Log
+    from storage.log import Log, LogSlice
     from storage.manager import LogManager
 
 logger = logging.getLogger(__name__)
@@ -188,9 +189,14 @@ class LogMoves:
 
     async def _copy(self, log: Log, copy: Log, check: Callable[[], None]) -> None:
         """Copy up to the log's end, as fast as the throttle allows."""
+
+        def find() -> LogSlice | None:
+            check()
+            return log.read(copy.log_end_offset, CHUNK_BYTES, end_offset=log.log_end_offset)
+
         unsynced = 0
         while copy.log_end_offset < log.log_end_offset:
-            found = log.read(copy.log_end_offset, CHUNK_BYTES, end_offset=log.log_end_offset)
+            found = await when_cached(find)
             if found is None:
                 return
             try:

@@ -58,6 +58,7 @@ class Subscription:
         "follower_id",
         "in_flight",
         "in_flight_bytes",
+        "loads",
         "number",
         "partition",
         "position",
@@ -88,6 +89,7 @@ class Subscription:
         self.queued = False
         self.throttled = False
         """What `is_throttled` returned last; only set on the catch-up stream."""
+        self.loads = 0  # how often the current look-up has waited for the disk
         self.reading = False
         """A thread reads for it."""
         self.read: bytes | None = None

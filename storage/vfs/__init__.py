@@ -7,21 +7,31 @@ interface. Only LMDB does its own input and output (see storage/README.md).
 
 from storage.vfs.interface import Buffer, OpenMode, Vfs, VfsFile, VfsLock
 from storage.vfs.memory import MemoryVfs, SimulatedCrash
-from storage.vfs.page_cache import is_cached
+from storage.vfs.page_cache import (
+    NotCached,
+    from_cache,
+    is_cached,
+    read_if_cached,
+    waiting_for_disk,
+)
 from storage.vfs.real import OsVfs
 from storage.vfs.tools import read_file, replace_file, write_all
 
 __all__ = [
     "Buffer",
     "MemoryVfs",
+    "NotCached",
     "OpenMode",
     "OsVfs",
     "SimulatedCrash",
     "Vfs",
     "VfsFile",
     "VfsLock",
+    "from_cache",
     "is_cached",
     "read_file",
+    "read_if_cached",
     "replace_file",
+    "waiting_for_disk",
     "write_all",
 ]

@@ -1,29 +1,104 @@
-"""Asks the kernel whether a read of a file would wait for the disk."""
+"""Reads that never wait for the disk: ``preadv(RWF_NOWAIT)``, which uses only the page cache.
+
+The event loop must not wait for the disk, but a look-up in a log reads indexes and batch headers in
+many places. `from_cache` runs such a look-up, and ends it with `NotCached` at the first read that
+would wait. A thread then loads those bytes, and the look-up starts again (storage/lookups.py).
+
+If the system does not support RWF_NOWAIT, everything counts as cached.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, TypeVar
 
-_probe = bytearray(1)
+from storage.vfs.interface import VfsFile
+
+T = TypeVar("T")
+
+_SCRATCH: Final = memoryview(bytearray(64 << 10))  # small, so that it stays in the CPU's cache
+_BUFFERS_MAX: Final = 256  # of one system call
 _nowait_is_supported = hasattr(os, "RWF_NOWAIT")
 
 
-def is_cached(descriptor: int, position: int) -> bool:
-    """Whether the byte at `position` can be read without waiting for the disk.
+class NotCached(Exception):
+    """A read inside `from_cache` would wait for these bytes. This is no failure of the disk."""
 
-    The probe is ``preadv(RWF_NOWAIT)``. The result is also True at the end of a file, and if the
-    file system does not support the probe (EOPNOTSUPP).
-    """
-    global _nowait_is_supported
-    if not _nowait_is_supported:
-        return True
+    def __init__(self, file: VfsFile, position: int, size: int) -> None:
+        super().__init__(f"{size} bytes at byte {position} of {file.path} are not cached")
+        self.file = file
+        self.position = position
+        self.size = size
+
+
+class _Thread(threading.local):
+    may_wait = True
+
+
+this_thread: Final = _Thread()
+
+
+def from_cache(look_up: Callable[[], T]) -> T:
+    """Return the result of `look_up`, or raise NotCached. It must be safe to end at any read."""
+    before, this_thread.may_wait = this_thread.may_wait, False
     try:
-        os.preadv(descriptor, (_probe,), position, os.RWF_NOWAIT)
-    except BlockingIOError:
-        return False
-    except OSError as error:
-        if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
-            raise
-        _nowait_is_supported = False
+        return look_up()
+    finally:
+        this_thread.may_wait = before
+
+
+@contextlib.contextmanager
+def waiting_for_disk() -> Iterator[None]:
+    """Suspend `from_cache` for work that must not end halfway."""
+    before, this_thread.may_wait = this_thread.may_wait, True
+    try:
+        yield
+    finally:
+        this_thread.may_wait = before
+
+
+def read_if_cached(descriptor: int, position: int, size: int) -> bytes | None:
+    """Return the bytes, fewer at the end of the file. None if that would wait for the disk."""
+    data = bytearray(size)
+    count = _read_into(descriptor, (data,), position)
+    if count == size:
+        return bytes(data)
+    if count is None or not is_cached(descriptor, position, size):
+        return None
+    return os.pread(descriptor, size, position)
+
+
+def is_cached(descriptor: int, position: int, size: int = 1) -> bool:
+    """Whether `size` bytes, or those up to the end of the file, can be read without waiting.
+
+    This reads all of them, because the kernel drops pages in any order.
+    """
+    end = position + size
+    while position < end:
+        whole, rest = divmod(min(end - position, _BUFFERS_MAX * len(_SCRATCH)), len(_SCRATCH))
+        count = _read_into(descriptor, [_SCRATCH] * whole + [_SCRATCH[:rest]], position)
+        if not count:
+            return count is not None
+        position += count
     return True
+
+
+def _read_into(
+    descriptor: int, buffers: Sequence[bytearray | memoryview], position: int
+) -> int | None:
+    """The number of bytes read. None if the first is not cached; 0 if nothing is left to check."""
+    global _nowait_is_supported
+    if _nowait_is_supported:
+        try:
+            return os.preadv(descriptor, buffers, position, os.RWF_NOWAIT)
+        except BlockingIOError:
+            return None
+        except OSError as error:
+            if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
+                raise
+            _nowait_is_supported = False
+    return 0

@@ -11,6 +11,7 @@ import sys
 import uuid
 
 from storage.vfs.interface import Buffer, OpenMode
+from storage.vfs.page_cache import NotCached, read_if_cached, this_thread
 
 _FLAGS = {
     OpenMode.READ: os.O_RDONLY,
@@ -44,6 +45,11 @@ class OsFile:
         return self._descriptor
 
     def pread(self, size: int, position: int) -> bytes:
+        if not this_thread.may_wait:
+            cached = read_if_cached(self._descriptor, position, size)
+            if cached is None:
+                raise NotCached(self, position, size)
+            return cached
         data = _pread(self._descriptor, size, position)
         if len(data) == size or not data:
             return data

@@ -20,6 +20,7 @@ from ottla.protocol.messages.fetch_request import (
 )
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from storage.transaction_index import AbortedTransaction
+from tests.support.page_cache import cold_at_first
 
 if TYPE_CHECKING:
     from tests.unit.broker.handlers.conftest import FakePartition, FakeSlice, World
@@ -432,3 +433,31 @@ def test_a_fenced_replica_is_not_named(world: World) -> None:
     world.state.brokers[2].fenced = True
     answer = call(world, request(0, rack_id="rack2"))
     assert answer.responses[0].partitions[0].preferred_read_replica == -1
+
+
+def test_a_fetch_from_disk_returns_the_same_records_later(world: World) -> None:
+    async def test() -> None:
+        partitions = filled(world, 40)
+        asked = request(*[0] * len(partitions), max_bytes=1_000)
+        expected = read(call(world, asked))
+        for partition in partitions:
+            partition.read = cold_at_first(partition.read)
+        assert read(await call(world, asked)) == expected
+
+    run(test())
+
+
+def test_a_lost_connection_ends_the_poll_of_a_fetch_from_disk(world: World) -> None:
+    async def test() -> None:
+        (partition,) = filled(world)
+        partition.read = cold_at_first(partition.read, misses=1)
+        answer = call(world, request(0, min_bytes=LIMIT, max_wait_ms=60_000))
+        assert type(answer) is asyncio.Future, "a connection does not cancel tasks"
+        await asyncio.sleep(0)
+        assert partition.waiters
+        answer.cancel()
+        for _ in range(5):
+            await asyncio.sleep(0)
+        assert not partition.waiters
+
+    run(test())

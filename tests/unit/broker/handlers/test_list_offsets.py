@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,6 +14,7 @@ from ottla.protocol.messages.list_offsets_request import (
     ListOffsetsTopic,
 )
 from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
+from tests.support.page_cache import cold_at_first
 
 if TYPE_CHECKING:
     from tests.unit.broker.handlers.conftest import FakePartition, World
@@ -135,3 +137,15 @@ def test_a_failure_as_a_whole() -> None:
         )
         assert [p.error_code for p in response.topics[0].partitions] == [-1, -1]
         response.encode(version)
+
+
+def test_a_search_by_time_waits_for_the_disk_in_a_thread(
+    world: World, partition: FakePartition
+) -> None:
+    log = partition.usable_log
+    log.timestamps = {1_000: (1_005, 17, 4)}
+    log.offset_for_timestamp = cold_at_first(log.offset_for_timestamp)
+    topic = ListOffsetsTopic("t", [ListOffsetsPartition(0, timestamp=1_000)])
+    context = world.context(ApiKey.LIST_OFFSETS, 11)
+    answer = list_offsets.handle(world.services, context, ListOffsetsRequest(topics=[topic]))
+    assert [p.offset for p in asyncio.run(answer).topics[0].partitions] == [17]

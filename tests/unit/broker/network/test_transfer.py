@@ -219,5 +219,5 @@ def test_small_cached_slices_are_read_and_others_left(
     assert read_cached(Slice(log, 7, INLINE_BYTES)) == content[7 : 7 + INLINE_BYTES]
     assert read_cached(Slice(log, 7, INLINE_BYTES + 1)) is None
     assert read_cached(Slice(log, len(content) - 3, 10)) is None
-    monkeypatch.setattr(transfer, "is_cached", lambda *_: False)
+    monkeypatch.setattr(transfer, "read_if_cached", lambda *_: None)
     assert read_cached(Slice(log, 7, 10)) is None

@@ -8,6 +8,8 @@ from broker.replication import frames, subscription
 from broker.replication.frames import Subscribe
 from broker.replication.leader_session import COLD_READS_MAX, LeaderSession
 from ottla.core.errors import ErrorCode
+from storage.log import Log
+from tests.support.page_cache import cold_at_first
 from tests.unit.broker.replication.replication_support import (
     TOPIC_ID,
     Host,
@@ -208,6 +210,20 @@ def test_what_is_cold_is_read_elsewhere_and_a_few_at_a_time() -> None:
         reads.complete()
         told(session)
     assert [p.feed.subscriptions for p in partitions] == [[]] * len(partitions)
+
+
+def test_a_look_up_for_a_follower_waits_for_the_disk_in_a_thread(monkeypatch) -> None:
+    host, reads = Host(), Reads()
+    partition = host.partition(isr=(1, 3))
+    fill(partition, *[RECORD] * 40)
+    monkeypatch.setattr(Log, "read", cold_at_first(Log.read))
+    session = leader_session(host, partition, catch_up=True, reader=reads)
+    assert ask(session) == [frames.SUBSCRIBED]
+    reads.complete()
+    assert told(session) == []
+    reads.complete()
+    kind, _, body = told(session)[0]
+    assert (kind, frames.DATA_PREFIX.unpack_from(body)[0]) == (frames.DATA, 0)
 
 
 def test_for_one_subscription_there_is_one_read() -> None:
