@@ -26,7 +26,7 @@ _nowait_is_supported = hasattr(os, "RWF_NOWAIT")
 
 
 class NotCached(Exception):
-    """A read inside `from_cache` would wait for these bytes. This is no failure of the disk."""
+    """A read inside `from_cache` would wait for these bytes. The disk has not failed."""
 
     def __init__(self, file: VfsFile, position: int, size: int) -> None:
         super().__init__(f"{size} bytes at byte {position} of {file.path} are not cached")
