@@ -95,6 +95,7 @@ compatibility: $(READY) $(KAFKA_JARS)/.ready ## Run every client × scenario, wr
 
 KAFKA_POM := tests/conformance/kafka/pom.xml
 $(KAFKA_JARS)/.ready: $(KAFKA_POM)
+	rm -rf $(KAFKA_JARS)
 	mvn -q -B -f $(KAFKA_POM) dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=$(KAFKA_JARS)
 	@touch $@
 

@@ -10,12 +10,12 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-clients</artifactId>
-      <version>4.3.1</version>
+      <version>4.4.0</version>
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-streams</artifactId>
-      <version>4.3.1</version>
+      <version>4.4.0</version>
     </dependency>
     <!-- Kafka's client needs it for OAUTHBEARER, but does not bring it along. -->
     <dependency>
