@@ -1,0 +1,158 @@
+"""How groups and share partitions reach the share coordinator and dead letter topics.
+
+A share partition is one partition as one share group consumes it. Its durable state is a start
+offset, below which all records are finished, and batches that describe offsets from there on. An
+offset that no batch describes is available, and its delivery count is 0.
+
+    group coordinator     initialize, read_summary, delete
+    partition's leader    read once, then write
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum, IntEnum
+from typing import NamedTuple, Protocol
+
+from ottla.core.identifiers import Uuid
+
+
+class ShareKey(NamedTuple):
+    """Identifies a share partition."""
+
+    group_id: str
+    topic_id: Uuid
+    index: int  # type: ignore[assignment]  # hides tuple.index
+
+
+class DeliveryState(IntEnum):
+    """The state of a record, with Kafka's numbers."""
+
+    AVAILABLE = 0
+    ACQUIRED = 1
+    """Never stored: a lock ends with the leader that granted it."""
+    ACKNOWLEDGED = 2
+    ARCHIVING = 3
+    """The record waits for its dead letter to be written."""
+    ARCHIVED = 4
+
+
+class StateBatch(NamedTuple):
+    """Consecutive offsets with the same state and count. Both offsets are inclusive."""
+
+    first_offset: int
+    last_offset: int
+    delivery_state: DeliveryState
+    delivery_count: int
+
+
+@dataclass(frozen=True, slots=True)
+class ShareState:
+    """The committed state of a share partition."""
+
+    state_epoch: int
+    start_offset: int | None
+    """Inclusive. None until the partition's leader applies share.auto.offset.reset."""
+    batches: tuple[StateBatch, ...] = ()
+    """In order, without overlaps, and not below `start_offset`."""
+    leader_epoch: int | None = None
+    """Of the leader that read the state last. None if no leader has read it."""
+
+    @property
+    def delivery_complete_count(self) -> int:
+        """The offsets from `start_offset` on that are finished. They do not count as lag."""
+        return sum(
+            last - first + 1
+            for first, last, state, _ in self.batches
+            if state in (DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED)
+        )
+
+
+class ShareStates(Protocol):
+    """The share coordinators of the cluster, on this broker or on others.
+
+    Each method returns a future that is done once the result is committed. Requests of the same
+    turn of the loop travel together, so use `asyncio.gather` for many keys.
+
+    A future fails only with ProtocolError. COORDINATOR_NOT_AVAILABLE follows retries for a limited
+    time, and the outcome is then unknown. UNKNOWN_TOPIC_OR_PARTITION: the topic is deleted.
+    """
+
+    def initialize(
+        self, key: ShareKey, state_epoch: int, start_offset: int | None
+    ) -> asyncio.Future[None]:
+        """Replace the state with an empty one. The partition's leader has to read it again.
+
+        A request with the stored state epoch is a retry and changes nothing, so a reset needs a
+        higher one. FENCED_STATE_EPOCH: the stored state epoch is higher.
+        """
+        ...
+
+    def read(self, key: ShareKey, leader_epoch: int) -> asyncio.Future[ShareState]:
+        """Return the state, and fence all earlier leaders of the partition.
+
+        FENCED_LEADER_EPOCH: a later leader has read it. INVALID_REQUEST: it is not initialized.
+        """
+        ...
+
+    def write(
+        self,
+        key: ShareKey,
+        state_epoch: int,
+        leader_epoch: int,
+        start_offset: int | None,
+        batches: Sequence[StateBatch],
+    ) -> asyncio.Future[None]:
+        """Merge changes into the state. A `start_offset` of None keeps the stored one.
+
+        The start offset, and the state and the count of each offset, become the maximum of the
+        stored and the written value. Writes may therefore be concurrent, repeated or reordered.
+
+        FENCED_LEADER_EPOCH: a later leader has read the state. FENCED_STATE_EPOCH: the state was
+        initialized or deleted since the caller read it.
+        """
+        ...
+
+    def read_summary(self, key: ShareKey) -> asyncio.Future[ShareState | None]:
+        """Return the state without fencing any leader; None if it is not initialized."""
+        ...
+
+    def delete(self, key: ShareKey) -> asyncio.Future[None]:
+        """Delete the state, if there is one."""
+        ...
+
+
+class DeadLetterCause(Enum):
+    """Why a record is given up. The values are those of Kafka's header."""
+
+    REJECTED = "Offset rejected by client."
+    DELIVERY_LIMIT = "Offset delivery count exceeded the threshold."
+
+
+class DeadLetters(Protocol):
+    """The dead letter topics of share groups (KIP-1191).
+
+    The partition's leader stores ARCHIVING, awaits `write`, and then stores ARCHIVED. A new leader
+    calls `write` for the records that it finds in ARCHIVING.
+    """
+
+    def is_enabled(self, group_id: str) -> bool:
+        """Whether the group names a dead letter topic."""
+        ...
+
+    async def write(
+        self,
+        key: ShareKey,
+        first_offset: int,
+        last_offset: int,
+        delivery_count: int,
+        cause: DeadLetterCause,
+    ) -> None:
+        """Write a dead letter for each record (inclusive offsets). Return once it is committed.
+
+        Retries while the topic is unavailable, and raises no ProtocolError. Cancel the call when
+        the share partition is closed. Concurrent calls share batches.
+        """
+        ...
