@@ -18,7 +18,7 @@ from ottla.protocol.table import ROWS
 
 
 class ApiKey(IntEnum):
-    """All API keys of Kafka 4.3."""
+    """All API keys of Kafka 4.4."""
 
     PRODUCE = 0
     FETCH = 1
@@ -113,6 +113,8 @@ class ApiKey(IntEnum):
     DESCRIBE_SHARE_GROUP_OFFSETS = 90
     ALTER_SHARE_GROUP_OFFSETS = 91
     DELETE_SHARE_GROUP_OFFSETS = 92
+    STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE = 93
+    UNREGISTER_CONTROLLER = 94
 
 
 @dataclass(frozen=True, slots=True)

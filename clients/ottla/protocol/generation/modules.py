@@ -38,17 +38,22 @@ def message_module(message: MessageSchema) -> str:
     """The source of the module of one message, not yet formatted."""
     code = Code()
     structures = list(message.structures.values())
-    # A structure's default may be another structure: definitions go from the leaves to the root.
-    for structure in reversed(structures):
-        if structure is not message.root:
-            _emit_class(code, message, structure)
-    _emit_class(code, message, message.root)
+    for name in dict.fromkeys(_definition_order(message, reversed(structures))):
+        _emit_class(code, message, message.structures[name])
     for flexible in (True, False):
         for structure in structures:
             if mode_versions(message, structure, flexible):
                 emit_reader(code, message, structure, flexible)
                 emit_writer(code, message, structure, flexible)
     return "\n".join([*_head(message, code), *code.lines]) + "\n"
+
+
+def _definition_order(message: MessageSchema, structures: Iterable[Structure]) -> Iterator[str]:
+    """The names of `structures`, each after those that its defaults create. Names may repeat."""
+    for structure in structures:
+        created = (line.type for line in structure.fields if default_literal(line).endswith("()"))
+        yield from _definition_order(message, (message.structures[name] for name in created))
+        yield structure.name
 
 
 def _head(message: MessageSchema, code: Code) -> list[str]:

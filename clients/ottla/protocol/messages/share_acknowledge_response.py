@@ -14,7 +14,6 @@ from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.message import Buffer, Message
 from ottla.protocol.wire import (
     MALFORMED,
-    absent_fault,
     count_fault,
     long_length,
     long_uvarint,
@@ -173,9 +172,6 @@ def _write_share_acknowledge_response_flexible(
             out += raw
         if version >= 2:
             out += _pack_i(item.acquisition_lock_timeout_ms)
-        else:
-            if item.acquisition_lock_timeout_ms != 0:
-                raise absent_fault("ShareAcknowledgeResponse.acquisition_lock_timeout_ms", version)
         n = len(item.responses) + 1
         if n < 128:
             out.append(n)

@@ -228,8 +228,6 @@ def _write_share_fetch_request_flexible(
                 item.is_renew_ack,
             )
         else:
-            if item.share_acquire_mode != 0:
-                raise absent_fault("ShareFetchRequest.share_acquire_mode", version)
             if item.is_renew_ack:
                 raise absent_fault("ShareFetchRequest.is_renew_ack", version)
             out += _pack_iiiiii(

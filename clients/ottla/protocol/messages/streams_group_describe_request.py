@@ -1,4 +1,4 @@
-"""StreamsGroupDescribeRequest, versions 0 (flexible from 0).
+"""StreamsGroupDescribeRequest, versions 0–1 (flexible from 0).
 
 Generated from streams_group_describe.schema by ottla.protocol.generator; do not edit.
 """
@@ -13,6 +13,7 @@ from typing import ClassVar
 from ottla.protocol.message import Buffer, Message
 from ottla.protocol.wire import (
     MALFORMED,
+    absent_fault,
     long_length,
     malformed,
     read_compact_string_array,
@@ -22,17 +23,20 @@ from ottla.protocol.wire import (
     write_uvarint,
 )
 
+_pack_oox = struct.Struct(">??x").pack
 _pack_ox = struct.Struct(">?x").pack
 _unpack_oc = struct.Struct(">?B").unpack_from
+_unpack_ooc = struct.Struct(">??B").unpack_from
 
 
 @dataclass(slots=True)
 class StreamsGroupDescribeRequest(Message):
     group_ids: list[str] = field(default_factory=list)
     include_authorized_operations: bool = False
+    include_topology_description: bool = False
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 0
+    MAX_VERSION: ClassVar[int] = 1
     FLEXIBLE_VERSION: ClassVar[int | None] = 0
 
     @classmethod
@@ -44,7 +48,7 @@ class StreamsGroupDescribeRequest(Message):
         cls, data: Buffer, offset: int, version: int
     ) -> tuple[StreamsGroupDescribeRequest, int]:
         try:
-            if version == 0:
+            if 0 <= version <= 1:
                 (message,), end = _read_streams_group_describe_request_flexible(
                     data, offset, 1, version
                 )
@@ -57,7 +61,7 @@ class StreamsGroupDescribeRequest(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if version == 0:
+        if 0 <= version <= 1:
             _write_streams_group_describe_request_flexible(out, (self,), version)
         else:
             raise ValueError(f"StreamsGroupDescribeRequest has no version {version}")
@@ -74,11 +78,22 @@ def _read_streams_group_describe_request_flexible(
         if not 0 < n < 128:
             n, position = long_length(data, position, n, "StreamsGroupDescribeRequest.group_ids")
         group_ids, position = read_compact_string_array(data, position, n - 1)
-        include_authorized_operations, tags = _unpack_oc(data, position)
-        position += 2
+        if version >= 1:
+            include_authorized_operations, include_topology_description, tags = _unpack_ooc(
+                data, position
+            )
+            position += 3
+        else:
+            include_authorized_operations, tags = _unpack_oc(data, position)
+            position += 2
+            include_topology_description = False
         if tags:
             position = skip_tags(data, position, tags)
-        items.append(StreamsGroupDescribeRequest(group_ids, include_authorized_operations))
+        items.append(
+            StreamsGroupDescribeRequest(
+                group_ids, include_authorized_operations, include_topology_description
+            )
+        )
     return items, position
 
 
@@ -93,4 +108,11 @@ def _write_streams_group_describe_request_flexible(
             write_uvarint(out, n)
         if item.group_ids:
             write_compact_string_array(out, item.group_ids)
-        out += _pack_ox(item.include_authorized_operations)
+        if version >= 1:
+            out += _pack_oox(item.include_authorized_operations, item.include_topology_description)
+        else:
+            if item.include_topology_description:
+                raise absent_fault(
+                    "StreamsGroupDescribeRequest.include_topology_description", version
+                )
+            out += _pack_ox(item.include_authorized_operations)

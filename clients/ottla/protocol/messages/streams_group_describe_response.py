@@ -1,4 +1,4 @@
-"""StreamsGroupDescribeResponse, versions 0 (flexible from 0).
+"""StreamsGroupDescribeResponse, versions 0–1 (flexible from 0).
 
 Generated from streams_group_describe.schema by ottla.protocol.generator; do not edit.
 """
@@ -13,6 +13,7 @@ from typing import ClassVar
 from ottla.protocol.message import Buffer, Message
 from ottla.protocol.wire import (
     MALFORMED,
+    absent_fault,
     count_fault,
     long_length,
     long_uvarint,
@@ -26,22 +27,53 @@ from ottla.protocol.wire import (
     write_uvarint,
 )
 
+_pack_b = struct.Struct(">b").pack
 _pack_h = struct.Struct(">h").pack
 _pack_i = struct.Struct(">i").pack
 _pack_ih = struct.Struct(">ih").pack
 _pack_ii = struct.Struct(">ii").pack
 _pack_iqx = struct.Struct(">iqx").pack
-_pack_ix = struct.Struct(">ix").pack
 _pack_ox = struct.Struct(">?x").pack
 _pack_wx = struct.Struct(">Hx").pack
 _unpack_b = struct.Struct(">b").unpack_from
+_unpack_bc = struct.Struct(">bB").unpack_from
 _unpack_hc = struct.Struct(">hB").unpack_from
+_unpack_i = struct.Struct(">i").unpack_from
+_unpack_ib = struct.Struct(">ib").unpack_from
 _unpack_ic = struct.Struct(">iB").unpack_from
 _unpack_ihc = struct.Struct(">ihB").unpack_from
 _unpack_iib = struct.Struct(">iib").unpack_from
 _unpack_iqc = struct.Struct(">iqB").unpack_from
 _unpack_oc = struct.Struct(">?B").unpack_from
 _unpack_wc = struct.Struct(">HB").unpack_from
+
+
+@dataclass(slots=True)
+class TopologyDescriptionNode:
+    name: str = ""
+    node_type: int = 0
+    source_topics: list[str] = field(default_factory=list)
+    sink_topic: str | None = None
+    stores: list[str] = field(default_factory=list)
+    successors: list[str] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class TopologyDescriptionGlobalStore:
+    source: TopologyDescriptionNode = field(default_factory=TopologyDescriptionNode)
+    processor: TopologyDescriptionNode = field(default_factory=TopologyDescriptionNode)
+
+
+@dataclass(slots=True)
+class TopologyDescriptionSubtopology:
+    subtopology_id: str = ""
+    nodes: list[TopologyDescriptionNode] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class TopologyDescription:
+    subtopologies: list[TopologyDescriptionSubtopology] = field(default_factory=list)
+    global_stores: list[TopologyDescriptionGlobalStore] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -115,7 +147,7 @@ class Subtopology:
 @dataclass(slots=True)
 class Topology:
     epoch: int = 0
-    subtopologies: list[Subtopology] | None = field(default_factory=list)
+    subtopologies: list[Subtopology] | None = None
 
 
 @dataclass(slots=True)
@@ -129,6 +161,9 @@ class DescribedGroup:
     topology: Topology | None = None
     members: list[Member] = field(default_factory=list)
     authorized_operations: int = -2147483648
+    topology_description: TopologyDescription | None = None
+    topology_description_status: int = 0
+    assignor_name: str | None = None
 
 
 @dataclass(slots=True)
@@ -137,7 +172,7 @@ class StreamsGroupDescribeResponse(Message):
     groups: list[DescribedGroup] = field(default_factory=list)
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 0
+    MAX_VERSION: ClassVar[int] = 1
     FLEXIBLE_VERSION: ClassVar[int | None] = 0
 
     @classmethod
@@ -149,7 +184,7 @@ class StreamsGroupDescribeResponse(Message):
         cls, data: Buffer, offset: int, version: int
     ) -> tuple[StreamsGroupDescribeResponse, int]:
         try:
-            if version == 0:
+            if 0 <= version <= 1:
                 (message,), end = _read_streams_group_describe_response_flexible(
                     data, offset, 1, version
                 )
@@ -162,7 +197,7 @@ class StreamsGroupDescribeResponse(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if version == 0:
+        if 0 <= version <= 1:
             _write_streams_group_describe_response_flexible(out, (self,), version)
         else:
             raise ValueError(f"StreamsGroupDescribeResponse has no version {version}")
@@ -213,6 +248,8 @@ def _read_described_group_flexible(
     group_state: str
     topology: Topology | None
     members: list[Member]
+    topology_description: TopologyDescription | None
+    assignor_name: str | None
     for _ in range(count):
         error_code, n = _unpack_hc(data, position)
         position += 3
@@ -249,8 +286,39 @@ def _read_described_group_flexible(
         if not 0 < n < 128:
             n, position = long_length(data, position, n, "DescribedGroup.members")
         members, position = _read_member_flexible(data, position, n - 1, version)
-        authorized_operations, tags = _unpack_ic(data, position)
-        position += 5
+        if version >= 1:
+            authorized_operations, n = _unpack_ib(data, position)
+            position += 5
+        else:
+            (authorized_operations,) = _unpack_i(data, position)
+            position += 4
+        if version >= 1:
+            if n < 0:
+                topology_description = None
+            else:
+                (topology_description,), position = _read_topology_description_flexible(
+                    data, position, 1, version
+                )
+        else:
+            topology_description = None
+        if version >= 1:
+            topology_description_status, n = _unpack_bc(data, position)
+            position += 2
+        else:
+            topology_description_status = 0
+        if version >= 1:
+            if n > 127:
+                n, position = long_uvarint(data, position, n)
+            if n == 0:
+                assignor_name = None
+            else:
+                end = position + n - 1
+                assignor_name = str(data[position:end], "utf-8")
+                position = end
+        else:
+            assignor_name = None
+        tags = data[position]
+        position += 1
         if tags:
             position = skip_tags(data, position, tags)
         items.append(
@@ -264,6 +332,9 @@ def _read_described_group_flexible(
                 topology,
                 members,
                 authorized_operations,
+                topology_description,
+                topology_description_status,
+                assignor_name,
             )
         )
     return items, position
@@ -312,7 +383,33 @@ def _write_described_group_flexible(
             write_uvarint(out, n)
         if item.members:
             _write_member_flexible(out, item.members, version)
-        out += _pack_ix(item.authorized_operations)
+        out += _pack_i(item.authorized_operations)
+        if version >= 1:
+            if item.topology_description is None:
+                out.append(255)
+            else:
+                out.append(1)
+                _write_topology_description_flexible(out, (item.topology_description,), version)
+        elif item.topology_description is not None:
+            raise absent_fault("DescribedGroup.topology_description", version)
+        if version >= 1:
+            out += _pack_b(item.topology_description_status)
+        else:
+            if item.topology_description_status != 0:
+                raise absent_fault("DescribedGroup.topology_description_status", version)
+        if version >= 1:
+            values_assignor_name = item.assignor_name
+            if values_assignor_name is None:
+                out.append(0)
+            else:
+                raw = values_assignor_name.encode()
+                n = len(raw) + 1
+                if n < 128:
+                    out.append(n)
+                else:
+                    write_uvarint(out, n)
+                out += raw
+        out.append(0)
 
 
 def _read_topology_flexible(
@@ -927,4 +1024,239 @@ def _write_task_ids_flexible(out: bytearray, items: Sequence[TaskIds], version: 
             write_uvarint(out, n)
         if item.partitions:
             write_int32_array(out, item.partitions)
+        out.append(0)
+
+
+def _read_topology_description_flexible(
+    data: Buffer, position: int, count: int, version: int
+) -> tuple[list[TopologyDescription], int]:
+    if position + count * 3 > len(data):
+        raise count_fault("TopologyDescription", count)
+    items: list[TopologyDescription] = []
+    subtopologies: list[TopologyDescriptionSubtopology]
+    global_stores: list[TopologyDescriptionGlobalStore]
+    for _ in range(count):
+        n = data[position]
+        position += 1
+        if not 0 < n < 128:
+            n, position = long_length(data, position, n, "TopologyDescription.subtopologies")
+        subtopologies, position = _read_topology_description_subtopology_flexible(
+            data, position, n - 1, version
+        )
+        n = data[position]
+        position += 1
+        if not 0 < n < 128:
+            n, position = long_length(data, position, n, "TopologyDescription.global_stores")
+        global_stores, position = _read_topology_description_global_store_flexible(
+            data, position, n - 1, version
+        )
+        tags = data[position]
+        position += 1
+        if tags:
+            position = skip_tags(data, position, tags)
+        items.append(TopologyDescription(subtopologies, global_stores))
+    return items, position
+
+
+def _write_topology_description_flexible(
+    out: bytearray, items: Sequence[TopologyDescription], version: int
+) -> None:
+    for item in items:
+        n = len(item.subtopologies) + 1
+        if n < 128:
+            out.append(n)
+        else:
+            write_uvarint(out, n)
+        if item.subtopologies:
+            _write_topology_description_subtopology_flexible(out, item.subtopologies, version)
+        n = len(item.global_stores) + 1
+        if n < 128:
+            out.append(n)
+        else:
+            write_uvarint(out, n)
+        if item.global_stores:
+            _write_topology_description_global_store_flexible(out, item.global_stores, version)
+        out.append(0)
+
+
+def _read_topology_description_subtopology_flexible(
+    data: Buffer, position: int, count: int, version: int
+) -> tuple[list[TopologyDescriptionSubtopology], int]:
+    if position + count * 3 > len(data):
+        raise count_fault("TopologyDescriptionSubtopology", count)
+    items: list[TopologyDescriptionSubtopology] = []
+    subtopology_id: str
+    nodes: list[TopologyDescriptionNode]
+    for _ in range(count):
+        n = data[position]
+        position += 1
+        if not 0 < n < 128:
+            n, position = long_length(
+                data, position, n, "TopologyDescriptionSubtopology.subtopology_id"
+            )
+        end = position + n - 1
+        subtopology_id = str(data[position:end], "utf-8")
+        position = end
+        n = data[position]
+        position += 1
+        if not 0 < n < 128:
+            n, position = long_length(data, position, n, "TopologyDescriptionSubtopology.nodes")
+        nodes, position = _read_topology_description_node_flexible(data, position, n - 1, version)
+        tags = data[position]
+        position += 1
+        if tags:
+            position = skip_tags(data, position, tags)
+        items.append(TopologyDescriptionSubtopology(subtopology_id, nodes))
+    return items, position
+
+
+def _write_topology_description_subtopology_flexible(
+    out: bytearray, items: Sequence[TopologyDescriptionSubtopology], version: int
+) -> None:
+    for item in items:
+        raw = item.subtopology_id.encode()
+        n = len(raw) + 1
+        if n < 128:
+            out.append(n)
+        else:
+            write_uvarint(out, n)
+        out += raw
+        n = len(item.nodes) + 1
+        if n < 128:
+            out.append(n)
+        else:
+            write_uvarint(out, n)
+        if item.nodes:
+            _write_topology_description_node_flexible(out, item.nodes, version)
+        out.append(0)
+
+
+def _read_topology_description_node_flexible(
+    data: Buffer, position: int, count: int, version: int
+) -> tuple[list[TopologyDescriptionNode], int]:
+    if position + count * 7 > len(data):
+        raise count_fault("TopologyDescriptionNode", count)
+    items: list[TopologyDescriptionNode] = []
+    name: str
+    source_topics: list[str]
+    sink_topic: str | None
+    stores: list[str]
+    successors: list[str]
+    for _ in range(count):
+        n = data[position]
+        position += 1
+        if not 0 < n < 128:
+            n, position = long_length(data, position, n, "TopologyDescriptionNode.name")
+        end = position + n - 1
+        name = str(data[position:end], "utf-8")
+        position = end
+        node_type, n = _unpack_bc(data, position)
+        position += 2
+        if not 0 < n < 128:
+            n, position = long_length(data, position, n, "TopologyDescriptionNode.source_topics")
+        source_topics, position = read_compact_string_array(data, position, n - 1)
+        n = data[position]
+        position += 1
+        if n > 127:
+            n, position = long_uvarint(data, position, n)
+        if n == 0:
+            sink_topic = None
+        else:
+            end = position + n - 1
+            sink_topic = str(data[position:end], "utf-8")
+            position = end
+        n = data[position]
+        position += 1
+        if not 0 < n < 128:
+            n, position = long_length(data, position, n, "TopologyDescriptionNode.stores")
+        stores, position = read_compact_string_array(data, position, n - 1)
+        n = data[position]
+        position += 1
+        if not 0 < n < 128:
+            n, position = long_length(data, position, n, "TopologyDescriptionNode.successors")
+        successors, position = read_compact_string_array(data, position, n - 1)
+        tags = data[position]
+        position += 1
+        if tags:
+            position = skip_tags(data, position, tags)
+        items.append(
+            TopologyDescriptionNode(name, node_type, source_topics, sink_topic, stores, successors)
+        )
+    return items, position
+
+
+def _write_topology_description_node_flexible(
+    out: bytearray, items: Sequence[TopologyDescriptionNode], version: int
+) -> None:
+    for item in items:
+        raw = item.name.encode()
+        n = len(raw) + 1
+        if n < 128:
+            out.append(n)
+        else:
+            write_uvarint(out, n)
+        out += raw
+        out += _pack_b(item.node_type)
+        n = len(item.source_topics) + 1
+        if n < 128:
+            out.append(n)
+        else:
+            write_uvarint(out, n)
+        if item.source_topics:
+            write_compact_string_array(out, item.source_topics)
+        values_sink_topic = item.sink_topic
+        if values_sink_topic is None:
+            out.append(0)
+        else:
+            raw = values_sink_topic.encode()
+            n = len(raw) + 1
+            if n < 128:
+                out.append(n)
+            else:
+                write_uvarint(out, n)
+            out += raw
+        n = len(item.stores) + 1
+        if n < 128:
+            out.append(n)
+        else:
+            write_uvarint(out, n)
+        if item.stores:
+            write_compact_string_array(out, item.stores)
+        n = len(item.successors) + 1
+        if n < 128:
+            out.append(n)
+        else:
+            write_uvarint(out, n)
+        if item.successors:
+            write_compact_string_array(out, item.successors)
+        out.append(0)
+
+
+def _read_topology_description_global_store_flexible(
+    data: Buffer, position: int, count: int, version: int
+) -> tuple[list[TopologyDescriptionGlobalStore], int]:
+    if position + count * 15 > len(data):
+        raise count_fault("TopologyDescriptionGlobalStore", count)
+    items: list[TopologyDescriptionGlobalStore] = []
+    source: TopologyDescriptionNode
+    processor: TopologyDescriptionNode
+    for _ in range(count):
+        (source,), position = _read_topology_description_node_flexible(data, position, 1, version)
+        (processor,), position = _read_topology_description_node_flexible(
+            data, position, 1, version
+        )
+        tags = data[position]
+        position += 1
+        if tags:
+            position = skip_tags(data, position, tags)
+        items.append(TopologyDescriptionGlobalStore(source, processor))
+    return items, position
+
+
+def _write_topology_description_global_store_flexible(
+    out: bytearray, items: Sequence[TopologyDescriptionGlobalStore], version: int
+) -> None:
+    for item in items:
+        _write_topology_description_node_flexible(out, (item.source,), version)
+        _write_topology_description_node_flexible(out, (item.processor,), version)
         out.append(0)

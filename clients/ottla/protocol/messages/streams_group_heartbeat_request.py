@@ -1,4 +1,4 @@
-"""StreamsGroupHeartbeatRequest, versions 0 (flexible from 0).
+"""StreamsGroupHeartbeatRequest, versions 0–1 (flexible from 0).
 
 Generated from streams_group_heartbeat.schema by ottla.protocol.generator; do not edit.
 """
@@ -111,18 +111,18 @@ class StreamsGroupHeartbeatRequest(Message):
     rack_id: str | None = None
     rebalance_timeout_ms: int = -1
     topology: Topology | None = None
-    active_tasks: list[TaskIds] | None = field(default_factory=list)
-    standby_tasks: list[TaskIds] | None = field(default_factory=list)
-    warmup_tasks: list[TaskIds] | None = field(default_factory=list)
+    active_tasks: list[TaskIds] | None = None
+    standby_tasks: list[TaskIds] | None = None
+    warmup_tasks: list[TaskIds] | None = None
     process_id: str | None = None
     user_endpoint: Endpoint | None = None
-    client_tags: list[KeyValue] | None = field(default_factory=list)
-    task_offsets: list[TaskOffset] | None = field(default_factory=list)
-    task_end_offsets: list[TaskOffset] | None = field(default_factory=list)
+    client_tags: list[KeyValue] | None = None
+    task_offsets: list[TaskOffset] | None = None
+    task_end_offsets: list[TaskOffset] | None = None
     shutdown_application: bool = False
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 0
+    MAX_VERSION: ClassVar[int] = 1
     FLEXIBLE_VERSION: ClassVar[int | None] = 0
 
     @classmethod
@@ -134,7 +134,7 @@ class StreamsGroupHeartbeatRequest(Message):
         cls, data: Buffer, offset: int, version: int
     ) -> tuple[StreamsGroupHeartbeatRequest, int]:
         try:
-            if version == 0:
+            if 0 <= version <= 1:
                 (message,), end = _read_streams_group_heartbeat_request_flexible(
                     data, offset, 1, version
                 )
@@ -147,7 +147,7 @@ class StreamsGroupHeartbeatRequest(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if version == 0:
+        if 0 <= version <= 1:
             _write_streams_group_heartbeat_request_flexible(out, (self,), version)
         else:
             raise ValueError(f"StreamsGroupHeartbeatRequest has no version {version}")

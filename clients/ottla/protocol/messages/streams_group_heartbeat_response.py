@@ -1,4 +1,4 @@
-"""StreamsGroupHeartbeatResponse, versions 0 (flexible from 0).
+"""StreamsGroupHeartbeatResponse, versions 0–1 (flexible from 0).
 
 Generated from streams_group_heartbeat.schema by ottla.protocol.generator; do not edit.
 """
@@ -13,6 +13,7 @@ from typing import ClassVar
 from ottla.protocol.message import Buffer, Message
 from ottla.protocol.wire import (
     MALFORMED,
+    absent_fault,
     count_fault,
     long_length,
     long_uvarint,
@@ -28,11 +29,15 @@ _pack_b = struct.Struct(">b").pack
 _pack_i = struct.Struct(">i").pack
 _pack_ih = struct.Struct(">ih").pack
 _pack_iiii = struct.Struct(">iiii").pack
+_pack_iiiq = struct.Struct(">iiiq").pack
+_pack_oi = struct.Struct(">?i").pack
 _pack_wx = struct.Struct(">Hx").pack
 _unpack_bc = struct.Struct(">bB").unpack_from
 _unpack_ic = struct.Struct(">iB").unpack_from
 _unpack_ihc = struct.Struct(">ihB").unpack_from
 _unpack_iiiic = struct.Struct(">iiiiB").unpack_from
+_unpack_iiiqc = struct.Struct(">iiiqB").unpack_from
+_unpack_oic = struct.Struct(">?iB").unpack_from
 _unpack_wc = struct.Struct(">HB").unpack_from
 
 
@@ -75,17 +80,19 @@ class StreamsGroupHeartbeatResponse(Message):
     member_id: str = ""
     member_epoch: int = 0
     heartbeat_interval_ms: int = 0
-    acceptable_recovery_lag: int = 0
+    acceptable_recovery_lag_legacy: int = 0
     task_offset_interval_ms: int = 0
+    acceptable_recovery_lag: int = -1
     status: list[Status] | None = field(default_factory=list)
-    active_tasks: list[TaskIds] | None = field(default_factory=list)
-    standby_tasks: list[TaskIds] | None = field(default_factory=list)
-    warmup_tasks: list[TaskIds] | None = field(default_factory=list)
+    active_tasks: list[TaskIds] | None = None
+    standby_tasks: list[TaskIds] | None = None
+    warmup_tasks: list[TaskIds] | None = None
+    topology_description_required: bool = False
     endpoint_information_epoch: int = 0
-    partitions_by_user_endpoint: list[EndpointToPartitions] | None = field(default_factory=list)
+    partitions_by_user_endpoint: list[EndpointToPartitions] | None = None
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 0
+    MAX_VERSION: ClassVar[int] = 1
     FLEXIBLE_VERSION: ClassVar[int | None] = 0
 
     @classmethod
@@ -97,7 +104,7 @@ class StreamsGroupHeartbeatResponse(Message):
         cls, data: Buffer, offset: int, version: int
     ) -> tuple[StreamsGroupHeartbeatResponse, int]:
         try:
-            if version == 0:
+            if 0 <= version <= 1:
                 (message,), end = _read_streams_group_heartbeat_response_flexible(
                     data, offset, 1, version
                 )
@@ -110,7 +117,7 @@ class StreamsGroupHeartbeatResponse(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if version == 0:
+        if 0 <= version <= 1:
             _write_streams_group_heartbeat_response_flexible(out, (self,), version)
         else:
             raise ValueError(f"StreamsGroupHeartbeatResponse has no version {version}")
@@ -145,10 +152,26 @@ def _read_streams_group_heartbeat_response_flexible(
         end = position + n - 1
         member_id = str(data[position:end], "utf-8")
         position = end
-        member_epoch, heartbeat_interval_ms, acceptable_recovery_lag, task_offset_interval_ms, n = (
-            _unpack_iiiic(data, position)
-        )
-        position += 17
+        if version >= 1:
+            (
+                member_epoch,
+                heartbeat_interval_ms,
+                task_offset_interval_ms,
+                acceptable_recovery_lag,
+                n,
+            ) = _unpack_iiiqc(data, position)
+            position += 21
+            acceptable_recovery_lag_legacy = 0
+        else:
+            (
+                member_epoch,
+                heartbeat_interval_ms,
+                acceptable_recovery_lag_legacy,
+                task_offset_interval_ms,
+                n,
+            ) = _unpack_iiiic(data, position)
+            position += 17
+            acceptable_recovery_lag = -1
         if n > 127:
             n, position = long_uvarint(data, position, n)
         if n == 0:
@@ -179,8 +202,15 @@ def _read_streams_group_heartbeat_response_flexible(
             warmup_tasks = None
         else:
             warmup_tasks, position = _read_task_ids_flexible(data, position, n - 1, version)
-        endpoint_information_epoch, n = _unpack_ic(data, position)
-        position += 5
+        if version >= 1:
+            topology_description_required, endpoint_information_epoch, n = _unpack_oic(
+                data, position
+            )
+            position += 6
+        else:
+            endpoint_information_epoch, n = _unpack_ic(data, position)
+            position += 5
+            topology_description_required = False
         if n > 127:
             n, position = long_uvarint(data, position, n)
         if n == 0:
@@ -201,12 +231,14 @@ def _read_streams_group_heartbeat_response_flexible(
                 member_id,
                 member_epoch,
                 heartbeat_interval_ms,
-                acceptable_recovery_lag,
+                acceptable_recovery_lag_legacy,
                 task_offset_interval_ms,
+                acceptable_recovery_lag,
                 status,
                 active_tasks,
                 standby_tasks,
                 warmup_tasks,
+                topology_description_required,
                 endpoint_information_epoch,
                 partitions_by_user_endpoint,
             )
@@ -237,12 +269,24 @@ def _write_streams_group_heartbeat_response_flexible(
         else:
             write_uvarint(out, n)
         out += raw
-        out += _pack_iiii(
-            item.member_epoch,
-            item.heartbeat_interval_ms,
-            item.acceptable_recovery_lag,
-            item.task_offset_interval_ms,
-        )
+        if version >= 1:
+            if item.acceptable_recovery_lag_legacy != 0:
+                raise absent_fault(
+                    "StreamsGroupHeartbeatResponse.acceptable_recovery_lag_legacy", version
+                )
+            out += _pack_iiiq(
+                item.member_epoch,
+                item.heartbeat_interval_ms,
+                item.task_offset_interval_ms,
+                item.acceptable_recovery_lag,
+            )
+        else:
+            out += _pack_iiii(
+                item.member_epoch,
+                item.heartbeat_interval_ms,
+                item.acceptable_recovery_lag_legacy,
+                item.task_offset_interval_ms,
+            )
         values_status = item.status
         if values_status is None:
             out.append(0)
@@ -287,7 +331,14 @@ def _write_streams_group_heartbeat_response_flexible(
                 write_uvarint(out, n)
             if values_warmup_tasks:
                 _write_task_ids_flexible(out, values_warmup_tasks, version)
-        out += _pack_i(item.endpoint_information_epoch)
+        if version >= 1:
+            out += _pack_oi(item.topology_description_required, item.endpoint_information_epoch)
+        else:
+            if item.topology_description_required:
+                raise absent_fault(
+                    "StreamsGroupHeartbeatResponse.topology_description_required", version
+                )
+            out += _pack_i(item.endpoint_information_epoch)
         values_partitions_by_user_endpoint = item.partitions_by_user_endpoint
         if values_partitions_by_user_endpoint is None:
             out.append(0)

@@ -4,7 +4,7 @@ import re
 
 from ottla.protocol.table import ROWS
 
-# Lowest and highest version that Kafka 4.3 advertises, as far as clients send the API; lower where
+# Lowest and highest version that Kafka 4.4 advertises, as far as clients send the API; lower where
 # Ottla still reads what Kafka 4.0 dropped.
 RANGES = """
 Produce 0-13, Fetch 0-18, ListOffsets 0-11, Metadata 0-13, OffsetCommit 0-10, OffsetFetch 0-10,
@@ -23,8 +23,9 @@ DescribeProducers 0-0, UnregisterBroker 0-0, DescribeTransactions 0-0, ListTrans
 ConsumerGroupHeartbeat 0-1, ConsumerGroupDescribe 0-1, GetTelemetrySubscriptions 0-0,
 PushTelemetry 0-0, ListConfigResources 0-1, DescribeTopicPartitions 0-0, ShareGroupHeartbeat 1-1,
 ShareGroupDescribe 1-1, ShareFetch 1-2, ShareAcknowledge 1-2, AddRaftVoter 0-1,
-RemoveRaftVoter 0-0, StreamsGroupHeartbeat 0-0, StreamsGroupDescribe 0-0,
-DescribeShareGroupOffsets 0-1, AlterShareGroupOffsets 0-0, DeleteShareGroupOffsets 0-0
+RemoveRaftVoter 0-0, StreamsGroupHeartbeat 0-1, StreamsGroupDescribe 0-1,
+DescribeShareGroupOffsets 0-1, AlterShareGroupOffsets 0-0, DeleteShareGroupOffsets 0-0,
+StreamsGroupTopologyDescriptionUpdate 0-0, UnregisterController 0-0
 """
 
 

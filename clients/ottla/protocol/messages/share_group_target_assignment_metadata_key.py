@@ -1,0 +1,86 @@
+"""ShareGroupTargetAssignmentMetadataKey, versions 12 (none is flexible).
+
+Generated from consumer_offsets_share.schema by ottla.protocol.generator; do not edit.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import ClassVar
+
+from ottla.protocol.message import Buffer, Message
+from ottla.protocol.wire import (
+    MALFORMED,
+    malformed,
+    null_fault,
+    unknown_version,
+)
+
+_pack_h = struct.Struct(">h").pack
+_unpack_h = struct.Struct(">h").unpack_from
+
+
+@dataclass(slots=True)
+class ShareGroupTargetAssignmentMetadataKey(Message):
+    group_id: str = ""
+
+    MIN_VERSION: ClassVar[int] = 12
+    MAX_VERSION: ClassVar[int] = 12
+    FLEXIBLE_VERSION: ClassVar[int | None] = None
+
+    @classmethod
+    def decode(
+        cls, data: Buffer, version: int, offset: int = 0
+    ) -> ShareGroupTargetAssignmentMetadataKey:
+        return cls.decode_from(data, offset, version)[0]
+
+    @classmethod
+    def decode_from(
+        cls, data: Buffer, offset: int, version: int
+    ) -> tuple[ShareGroupTargetAssignmentMetadataKey, int]:
+        try:
+            if version == 12:
+                (message,), end = _read_share_group_target_assignment_metadata_key_classic(
+                    data, offset, 1, version
+                )
+            else:
+                raise unknown_version("ShareGroupTargetAssignmentMetadataKey", version)
+        except MALFORMED as error:
+            raise malformed("ShareGroupTargetAssignmentMetadataKey", version, error) from error
+        if end > len(data):
+            raise malformed("ShareGroupTargetAssignmentMetadataKey", version, IndexError())
+        return message, end
+
+    def _write(self, out: bytearray, version: int) -> None:
+        if version == 12:
+            _write_share_group_target_assignment_metadata_key_classic(out, (self,), version)
+        else:
+            raise ValueError(f"ShareGroupTargetAssignmentMetadataKey has no version {version}")
+
+
+def _read_share_group_target_assignment_metadata_key_classic(
+    data: Buffer, position: int, count: int, version: int
+) -> tuple[list[ShareGroupTargetAssignmentMetadataKey], int]:
+    items: list[ShareGroupTargetAssignmentMetadataKey] = []
+    group_id: str
+    for _ in range(count):
+        (n,) = _unpack_h(data, position)
+        position += 2
+        if n < 0:
+            raise null_fault("ShareGroupTargetAssignmentMetadataKey.group_id")
+        end = position + n
+        group_id = str(data[position:end], "utf-8")
+        position = end
+        items.append(ShareGroupTargetAssignmentMetadataKey(group_id))
+    return items, position
+
+
+def _write_share_group_target_assignment_metadata_key_classic(
+    out: bytearray, items: Sequence[ShareGroupTargetAssignmentMetadataKey], version: int
+) -> None:
+    for item in items:
+        raw = item.group_id.encode()
+        out += _pack_h(len(raw))
+        out += raw
