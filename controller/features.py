@@ -43,6 +43,19 @@ IMPLIED: Final[Mapping[str, int]] = {
 """Levels that every release has. `kafka-features upgrade --release-version` also sends them.
 Commands leave them out, because the first release would reject a command that names them."""
 
+FOLLOWING: Final[Mapping[str, int]] = {
+    "share.version": 2,  # 1: share groups (KIP-932); 2: dead letter topics (KIP-1191)
+    "streams.version": 1,  # streams groups (KIP-1071)
+}
+"""Features that have these levels from metadata.version 26 on, and level 0 below it. No command or
+record names them, so the first release never has to decide about them."""
+
+
+def following_levels(changed: Mapping[str, int]) -> dict[str, int]:
+    """The level of each feature in FOLLOWING; `changed` is as for `finalized_levels`."""
+    enabled = changed.get(RULES_FEATURE, LEVEL_FIRST) >= 26
+    return {name: level if enabled else 0 for name, level in FOLLOWING.items()}
+
 
 def finalized_levels(changed: Mapping[str, int]) -> dict[str, int]:
     """The level of every feature; `changed` contains those that somebody has set."""

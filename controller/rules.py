@@ -7,8 +7,8 @@ what it could:
 
     25  the first release; a cluster without a record of its level
     26  settings at defaults that ask for nothing that Ottla lacks, an empty cleanup.policy,
-        quotas by address, a bound for lists that are appended to, users, access control entries and
-        delegation tokens
+        quotas by address, a bound for lists that are appended to, users, access control entries,
+        delegation tokens, share groups, streams groups and their settings
 
 A new cluster begins at the latest level. An existing one keeps its level until somebody finalizes a
 higher one with UpdateFeatures. The active controller proposes that only while every node supports
@@ -43,8 +43,12 @@ LEVEL_MAX: Final = 26
 _SETTINGS_SINCE_26: Final[Mapping[str, frozenset[str]]] = {
     TOPIC: frozenset(
         {
+            "errors.deadletterqueue.group.enable",
             "local.retention.bytes",
             "local.retention.ms",
+            "max.decompressed.message.bytes",
+            "remote.copy.lag.bytes",
+            "remote.copy.lag.ms",
             "remote.log.copy.disable",
             "remote.log.delete.on.disable",
             "remote.storage.enable",

@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.handlers.spec import Answer, Handler, HandlerSpec, RequestContext
-from controller.features import FEATURES, finalized_levels
+from controller.features import FEATURES, FOLLOWING, finalized_levels, following_levels
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
@@ -37,6 +37,10 @@ if TYPE_CHECKING:
 MIN_VERSION: Final = 0
 MAX_VERSION: Final = 4
 _TELEMETRY: Final = frozenset({ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY})
+_SUPPORTED: Final = (
+    *(SupportedFeatureKey(name, one.level_min, one.level_max) for name, one in FEATURES.items()),
+    *(SupportedFeatureKey(name, 0, level) for name, level in FOLLOWING.items()),
+)
 _SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
 
@@ -57,19 +61,18 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
                 return ApiVersionsResponse(error_code=int(ErrorCode.INVALID_REQUEST))
         # Clients below version 4 fail on a supported feature whose range begins with 0.
         tells_from_zero = context.api_version >= 4
+        changed = services.metadata.state.features
         telemetry = services.telemetry
         is_subscribed = telemetry is not None and telemetry.instances.has_subscriptions
         return ApiVersionsResponse(
             api_keys=everything if is_subscribed else without_telemetry,
             supported_features=[
-                SupportedFeatureKey(name, feature.level_min, feature.level_max)
-                for name, feature in FEATURES.items()
-                if feature.level_min > 0 or tells_from_zero
+                one for one in _SUPPORTED if one.min_version > 0 or tells_from_zero
             ],
             finalized_features_epoch=max(services.metadata.offset, 0),
             finalized_features=[
                 FinalizedFeatureKey(name, level, level)
-                for name, level in finalized_levels(services.metadata.state.features).items()
+                for name, level in (finalized_levels(changed) | following_levels(changed)).items()
                 if level > 0
             ],
         )

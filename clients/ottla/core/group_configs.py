@@ -1,85 +1,203 @@
-"""The settings of a group: Kafka's names, types, defaults and meaning (GroupConfig, KIP-848).
+"""The settings of a group: Kafka's names, types, defaults and meaning (4.4's GroupConfig).
 
 The cluster's metadata stores them, even before the group has members. A cluster may have narrower
-bounds: its brokers read `group.consumer.min|max.*` when they start.
+bounds: its brokers read settings such as `group.share.min.session.timeout.ms` when they start.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final
 
 from ottla.core.config_spec import (
+    LONG_MAX,
     ConfigSpec,
     ConfigType,
+    boolean_config,
+    choice_config,
     default_only_config,
     int_config,
     shown,
 )
+from ottla.core.identifiers import topic_name_fault
 
 SESSION_TIMEOUT_MS: Final = "consumer.session.timeout.ms"
 HEARTBEAT_INTERVAL_MS: Final = "consumer.heartbeat.interval.ms"
+SHARE_SESSION_TIMEOUT_MS: Final = "share.session.timeout.ms"
+SHARE_HEARTBEAT_INTERVAL_MS: Final = "share.heartbeat.interval.ms"
+SHARE_RECORD_LOCK_DURATION_MS: Final = "share.record.lock.duration.ms"
+SHARE_DELIVERY_COUNT_LIMIT: Final = "share.delivery.count.limit"
+SHARE_PARTITION_MAX_RECORD_LOCKS: Final = "share.partition.max.record.locks"
+SHARE_AUTO_OFFSET_RESET: Final = "share.auto.offset.reset"
+SHARE_ISOLATION_LEVEL: Final = "share.isolation.level"
+SHARE_RENEW_ACKNOWLEDGE_ENABLE: Final = "share.renew.acknowledge.enable"
+STREAMS_SESSION_TIMEOUT_MS: Final = "streams.session.timeout.ms"
+STREAMS_HEARTBEAT_INTERVAL_MS: Final = "streams.heartbeat.interval.ms"
+STREAMS_NUM_STANDBY_REPLICAS: Final = "streams.num.standby.replicas"
+STREAMS_INITIAL_REBALANCE_DELAY_MS: Final = "streams.initial.rebalance.delay.ms"
+STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Final = "streams.rack.aware.assignment.tags"
+STREAMS_ASSIGNOR_NAME: Final = "streams.assignor.name"
+DEAD_LETTER_TOPIC_NAME: Final = "errors.deadletterqueue.topic.name"
+DEAD_LETTER_COPY_RECORD_ENABLE: Final = "errors.deadletterqueue.copy.record.enable"
 
-_OTHERS: Final = tuple(
-    default_only_config(name, config_type, default, documentation)
-    for name, config_type, default, documentation in (
-        (
-            "consumer.assignment.interval.ms",
-            ConfigType.INT,
-            "1000",
-            "Shortest time between two assignments. Ottla assigns at once.",
-        ),
-        *(
-            (f"share.{name}", config_type, default, "Of share groups, which Ottla does not have.")
-            for name, config_type, default in (
-                ("assignment.interval.ms", ConfigType.INT, "1000"),
-                ("auto.offset.reset", ConfigType.STRING, "latest"),
-                ("delivery.count.limit", ConfigType.INT, "5"),
-                ("heartbeat.interval.ms", ConfigType.INT, "5000"),
-                ("isolation.level", ConfigType.STRING, "read_uncommitted"),
-                ("partition.max.record.locks", ConfigType.INT, "2000"),
-                ("record.lock.duration.ms", ConfigType.INT, "30000"),
-                ("renew.acknowledge.enable", ConfigType.BOOLEAN, "true"),
-                ("session.timeout.ms", ConfigType.INT, "45000"),
-            )
-        ),
-        *(
-            (
-                f"streams.{name}",
-                ConfigType.INT,
-                default,
-                "Of streams groups (KIP-1071), which Ottla does not have.",
-            )
-            for name, default in (
-                ("assignment.interval.ms", "1000"),
-                ("heartbeat.interval.ms", "5000"),
-                ("initial.rebalance.delay.ms", "3000"),
-                ("num.standby.replicas", "0"),
-                ("session.timeout.ms", "45000"),
-            )
-        ),
-    )
+_KINDS: Final = ("consumer", "share", "streams")
+_BY_DURATION: Final = (
+    r"by_duration:(?ai:\+?P(?=.)(?:(\d{1,19})D)?"
+    r"(?:T(?=.)(?:(\d{1,19})H)?(?:(\d{1,19})M)?(?:(\d{1,19})(?:[.,](\d{0,9}))?S)?)?)"
 )
-"""Kafka's further settings. Only their defaults are accepted, since these need no feature that
-Ottla lacks."""
+"""ISO 8601 as java.time.Duration reads it (PnDTnHnMn.nS), but without negative parts."""
 
-_ALL: Final = (
-    *_OTHERS,
-    int_config(
+
+def reset_duration_ms(value: str) -> int | None:
+    """The duration in a value such as `by_duration:PT1H`, at most LONG_MAX; None for other text."""
+    found = re.fullmatch(_BY_DURATION, value)
+    if found is None:
+        return None
+    *whole, fraction = found.groups("0")
+    days, hours, minutes, seconds = map(int, whole)
+    seconds += ((days * 24 + hours) * 60 + minutes) * 60
+    return min(seconds * 1000 + int(fraction.ljust(3, "0")[:3]), LONG_MAX)
+
+
+def _reset_fault(value: str) -> str | None:
+    known = value in ("earliest", "latest") or reset_duration_ms(value) is not None
+    return None if known else f"'{shown(value)}' is not known"
+
+
+def _dead_letter_topic_fault(value: str) -> str | None:
+    if value.startswith("__"):
+        return f"'{shown(value)}' starts with '__'"
+    return topic_name_fault(value) if value else None
+
+
+def _tags_fault(value: str) -> str | None:
+    has_gap = value.strip() and not all(tag.strip() for tag in value.split(","))
+    return "a tag is empty" if has_gap else None
+
+
+def _number(name: str, default: int, documentation: str, *, minimum: int = 1) -> ConfigSpec:
+    """A whole number whose default a broker sets with the same name after `group.`."""
+    return int_config(name, default, documentation, minimum=minimum, broker_setting=f"group.{name}")
+
+
+_CONSUMER: Final = (
+    _number(
         SESSION_TIMEOUT_MS,
         45_000,
         "Silence after which a member of the consumer protocol is taken out of its group.",
-        minimum=1,
-        broker_setting="group.consumer.session.timeout.ms",
     ),
-    int_config(
+    _number(
         HEARTBEAT_INTERVAL_MS,
         5_000,
         "Interval between the heartbeats of a member (consumer protocol).",
-        minimum=1,
-        broker_setting="group.consumer.heartbeat.interval.ms",
     ),
 )
+
+_SHARE: Final = (
+    _number(
+        SHARE_SESSION_TIMEOUT_MS, 45_000, "Silence after which a share group removes a member."
+    ),
+    _number(
+        SHARE_HEARTBEAT_INTERVAL_MS,
+        5_000,
+        "Interval between the heartbeats of a member of a share group.",
+    ),
+    _number(
+        SHARE_RECORD_LOCK_DURATION_MS,
+        30_000,
+        "Time that a member has to acknowledge a record before the record is delivered again.",
+        minimum=1_000,
+    ),
+    _number(SHARE_DELIVERY_COUNT_LIMIT, 5, "The most deliveries of one record.", minimum=2),
+    _number(
+        SHARE_PARTITION_MAX_RECORD_LOCKS,
+        2_000,
+        "The most records of one partition that are in flight for a share group.",
+        minimum=100,
+    ),
+    ConfigSpec(
+        SHARE_AUTO_OFFSET_RESET,
+        ConfigType.STRING,
+        "latest",
+        "Where a share group starts in a partition that it has not read before.",
+        None,
+        "earliest, latest, or a duration in ISO 8601 such as by_duration:P1DT12H",
+        _reset_fault,
+    ),
+    choice_config(
+        SHARE_ISOLATION_LEVEL,
+        "read_uncommitted",
+        "With read_committed, a share group receives no records of open or aborted transactions.",
+        ("read_committed", "read_uncommitted"),
+    ),
+    boolean_config(
+        SHARE_RENEW_ACKNOWLEDGE_ENABLE,
+        "Whether a member may renew its lock on a record.",
+        default="true",
+    ),
+    ConfigSpec(
+        DEAD_LETTER_TOPIC_NAME,
+        ConfigType.STRING,
+        "",
+        "The dead letter topic of a share group, for rejected records and those past the delivery "
+        "limit. Empty means none.",
+        None,
+        "empty, or a topic name that does not start with two underscores",
+        _dead_letter_topic_fault,
+    ),
+    boolean_config(
+        DEAD_LETTER_COPY_RECORD_ENABLE,
+        "Whether a dead letter has the key and value of its record, and not only headers about it.",
+    ),
+)
+
+_STREAMS: Final = (
+    _number(
+        STREAMS_SESSION_TIMEOUT_MS, 45_000, "Silence after which a streams group removes a member."
+    ),
+    _number(
+        STREAMS_HEARTBEAT_INTERVAL_MS,
+        5_000,
+        "Interval between the heartbeats of a member of a streams group.",
+    ),
+    _number(
+        STREAMS_NUM_STANDBY_REPLICAS,
+        0,
+        "Number of standby tasks for each task with state.",
+        minimum=0,
+    ),
+    _number(
+        STREAMS_INITIAL_REBALANCE_DELAY_MS,
+        3_000,
+        "How long an empty streams group waits for more members before it assigns tasks.",
+        minimum=0,
+    ),
+    ConfigSpec(
+        STREAMS_RACK_AWARE_ASSIGNMENT_TAGS,
+        ConfigType.LIST,
+        "",
+        "Client tags, such as a zone, in which a standby task should differ from its active task.",
+        f"group.{STREAMS_RACK_AWARE_ASSIGNMENT_TAGS}",
+        "a list of tag names, which may be empty",
+        _tags_fault,
+    ),
+    choice_config(
+        STREAMS_ASSIGNOR_NAME, "sticky", "The task assignor of a streams group.", ("sticky",)
+    ),
+)
+
+_DEFAULT_ONLY: Final = tuple(
+    default_only_config(
+        f"{kind}.assignment.interval.ms",
+        ConfigType.INT,
+        "1000",
+        "Shortest time between two assignments. Ottla assigns at once.",
+    )
+    for kind in _KINDS
+)
+
+_ALL: Final = (*_CONSUMER, *_SHARE, *_STREAMS, *_DEFAULT_ONLY)
 
 GROUP_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config for config in _ALL}
 
@@ -93,13 +211,14 @@ def group_configs_fault(values: Mapping[str, str]) -> str | None:
         )
         if fault is not None:
             return fault
-    session = values.get(SESSION_TIMEOUT_MS)
-    heartbeat = values.get(HEARTBEAT_INTERVAL_MS)
-    if session is not None and heartbeat is not None and int(heartbeat) >= int(session):
-        return (
-            f"{HEARTBEAT_INTERVAL_MS} ({heartbeat}) must be below {SESSION_TIMEOUT_MS} "
-            f"({session}): a member would be late at once"
-        )
+    for kind in _KINDS:
+        session = values.get(f"{kind}.session.timeout.ms")
+        heartbeat = values.get(f"{kind}.heartbeat.interval.ms")
+        if session is not None and heartbeat is not None and int(heartbeat) >= int(session):
+            return (
+                f"{kind}.heartbeat.interval.ms ({heartbeat}) must be below "
+                f"{kind}.session.timeout.ms ({session}): a member would be late at once"
+            )
     return None
 
 

@@ -1,4 +1,4 @@
-"""The settings of a topic: Kafka's names, types, bounds, defaults and meaning (4.3's TopicConfig).
+"""The settings of a topic: Kafka's names, types, bounds, defaults and meaning (4.4's TopicConfig).
 
 The controller validates with this table, DescribeConfigs shows it, and each log is configured from
 it. There is no tiered storage. A topic that asks for it is refused, and not silently stored on
@@ -17,6 +17,7 @@ from ottla.core.config_spec import (
     ConfigType,
     boolean_config,
     choice_config,
+    default_only_config,
     int_config,
     list_config,
     long_config,
@@ -28,6 +29,7 @@ from ottla.core.config_spec import (
 
 _DAY_MS: Final = 24 * 3600 * 1000
 
+DEAD_LETTER_GROUP_ENABLE: Final = "errors.deadletterqueue.group.enable"
 LEADER_THROTTLED_REPLICAS: Final = "leader.replication.throttled.replicas"
 FOLLOWER_THROTTLED_REPLICAS: Final = "follower.replication.throttled.replicas"
 
@@ -111,6 +113,10 @@ _ALL: Final = (
         minimum=0,
         broker_setting="log.cleaner.delete.retention.ms",
     ),
+    boolean_config(
+        DEAD_LETTER_GROUP_ENABLE,
+        "Whether share groups may use the topic as their dead letter topic.",
+    ),
     long_config(
         "file.delete.delay.ms",
         60_000,
@@ -176,6 +182,12 @@ _ALL: Final = (
         minimum=1,
         broker_setting="log.cleaner.max.compaction.lag.ms",
     ),
+    default_only_config(
+        "max.decompressed.message.bytes",
+        ConfigType.INT,
+        "2147483639",
+        "Largest record after decompression. Ottla limits the decompressed size of each batch.",
+    ),
     int_config(
         "max.message.bytes",
         1_048_588,
@@ -231,6 +243,18 @@ _ALL: Final = (
         "preallocate",
         "Has no effect: files grow when they are written.",
         broker_setting="log.preallocate",
+    ),
+    long_config(
+        "remote.copy.lag.bytes",
+        -1,
+        "Only with tiered storage: bytes after a segment at which the segment is copied.",
+        minimum=-1,
+    ),
+    long_config(
+        "remote.copy.lag.ms",
+        0,
+        "Only with tiered storage: age at which a segment is copied.",
+        minimum=-1,
     ),
     boolean_config(
         "remote.log.copy.disable",

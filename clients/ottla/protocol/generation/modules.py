@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 
 from ottla.protocol import wire
@@ -66,7 +67,9 @@ def _head(message: MessageSchema, code: Code) -> list[str]:
     lines = [
         f'"""{message.name}, versions {_span(message.versions)} ({flexible}).',
         "",
-        f"Generated from {message.source} by ottla.protocol.generator; do not edit.",
+        *textwrap.wrap(
+            f"Generated from {message.source} by ottla.protocol.generator; do not edit.", 100
+        ),
         '"""',
         "",
         "from __future__ import annotations",

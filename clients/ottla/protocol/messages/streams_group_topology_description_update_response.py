@@ -1,6 +1,7 @@
 """StreamsGroupTopologyDescriptionUpdateResponse, versions 0 (flexible from 0).
 
-Generated from streams_group_topology_description_update.schema by ottla.protocol.generator; do not edit.
+Generated from streams_group_topology_description_update.schema by ottla.protocol.generator; do not
+edit.
 """
 
 from __future__ import annotations
