@@ -1,0 +1,77 @@
+"""What a member reports about its records, and the check of that report (KIP-932, KIP-1222)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from enum import IntEnum
+from itertools import groupby
+from typing import Final, NamedTuple, Protocol
+
+from ottla.core.errors import ErrorCode, ProtocolError
+
+TYPES_MAX: Final = 20_000
+"""Acknowledge types for one partition in one request. No member can have more records locked."""
+
+
+class AcknowledgeType(IntEnum):
+    """With Kafka's numbers."""
+
+    GAP = 0
+    """The offset has no record, because compaction removed it from its batch."""
+    ACCEPT = 1
+    RELEASE = 2
+    REJECT = 3
+    RENEW = 4
+
+
+class Acknowledgement(NamedTuple):
+    """Consecutive offsets with the same outcome. Both offsets are inclusive."""
+
+    first_offset: int
+    last_offset: int
+    type: AcknowledgeType
+
+
+class AcknowledgementBatch(Protocol):
+    """As clients send it: with one type for all offsets, or with one for each offset."""
+
+    @property
+    def first_offset(self) -> int: ...
+    @property
+    def last_offset(self) -> int: ...
+    @property
+    def acknowledge_types(self) -> Sequence[int]: ...
+
+
+_TYPES: Final = tuple(AcknowledgeType)
+
+
+def acknowledgements_of(
+    batches: Iterable[AcknowledgementBatch], *, has_renewals: bool
+) -> list[Acknowledgement]:
+    """Return ascending ranges without overlaps. Raises INVALID_REQUEST."""
+    found = []
+    end_offset = type_count = 0
+    for batch in batches:
+        offset, types = batch.first_offset, batch.acknowledge_types
+        if not end_offset <= offset <= batch.last_offset:
+            raise _invalid("acknowledged offsets must ascend, and batches must not overlap")
+        end_offset = batch.last_offset + 1
+        if len(types) not in (1, end_offset - offset):
+            raise _invalid("a batch needs one acknowledge type, or one for each offset")
+        type_count += len(types)
+        if type_count > TYPES_MAX:
+            raise _invalid(f"a partition may have at most {TYPES_MAX} acknowledge types")
+        for number, equal in groupby(types):
+            if not 0 <= number < len(_TYPES):
+                raise _invalid(f"acknowledge type {number} does not exist")
+            if number == AcknowledgeType.RENEW and not has_renewals:
+                raise _invalid("a renewal needs version 2 of the request, with IsRenewAck")
+            next_offset = end_offset if len(types) == 1 else offset + len(list(equal))
+            found.append(Acknowledgement(offset, next_offset - 1, _TYPES[number]))
+            offset = next_offset
+    return found
+
+
+def _invalid(message: str) -> ProtocolError:
+    return ProtocolError(ErrorCode.INVALID_REQUEST, message)
