@@ -26,6 +26,7 @@ from tests.benchmark.compare import (
     partitions,
     produce,
     rebalances,
+    share,
     starts,
     sustained,
     tls,
@@ -52,6 +53,7 @@ FAMILIES: dict[str, Family] = {
     "latency": latency.run,
     "connections": connections.run,
     "groups": rebalances.run,
+    "share": share.run,
     "fail-over": fail_over.run,
     "unclean-stop": unclean_stop.run,
     "partitions": partitions.run,
@@ -65,6 +67,7 @@ AIMS: dict[str, Family] = {
     "consume": consume.run,
     "latency": lambda session: latency.run(session, aims_only=True),
     "connections": lambda session: connections.run(session, aims_only=True),
+    "share": share.run,
     "fail-over": fail_over.run,
 }
 

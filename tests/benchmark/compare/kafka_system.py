@@ -1,4 +1,4 @@
-"""Apache Kafka 4.3 from its Maven jars: KRaft, three combined nodes.
+"""Apache Kafka 4.4 from its Maven jars: KRaft, three combined nodes.
 
 Settings are those of the distribution's config/server.properties and bin/kafka-server-start.sh
 (heap and collector), with the replication of internal topics that Kafka's documentation recommends

@@ -23,6 +23,7 @@ FAMILY_TITLES = {
     "connections": "Connections",
     "partitions": "Partitions",
     "groups": "Group rebalances",
+    "share": "Share groups, 1 KB, acks=all, RF 3",
     "unclean-stop": "Restart after an unclean stop",
     "tls": "TLS",
     "topics": "Many topics",
@@ -176,8 +177,8 @@ bin/kafka-server-start.sh:
   time until all replicas have all records.
 - A failover ends when every partition of a topic has an acknowledged record that was sent after the
   kill. Kafka's controller notices a dead broker after `broker.session.timeout.ms` (9 s by default).
-- [docs/comparing.md](../../docs/comparing.md) describes the idle and slow connections, and the
-  sustained load.
+- [docs/comparing.md](../../docs/comparing.md) describes the idle and slow connections, the share
+  group, and the sustained load.
 """
 
 

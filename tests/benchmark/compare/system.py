@@ -82,6 +82,16 @@ class System(ABC):
         """What all nodes have used, user and system, since their processes started."""
         return sum(cpu_seconds_of(pid) for node_pid in self.pids() for pid in _family(node_pid))
 
+    def compiler_seconds(self) -> float:
+        """The part of `cpu_seconds` that the live compiler threads of JVMs have used."""
+        seconds = 0.0
+        for pid in (pid for node_pid in self.pids() for pid in _family(node_pid)):
+            for thread in Path(f"/proc/{pid}/task").iterdir():
+                with contextlib.suppress(OSError):  # the thread has ended
+                    if "CompilerThre" in (thread / "comm").read_text():  # 15 characters at most
+                        seconds += _cpu_seconds_in(thread)
+        return seconds
+
     def resident_mib(self) -> list[float]:
         """Resident memory of each node, the pages of files that it maps included."""
         found = []
@@ -120,7 +130,11 @@ class System(ABC):
 
 def cpu_seconds_of(pid: int) -> float:
     """User and system time of one process."""
-    stat = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return _cpu_seconds_in(Path(f"/proc/{pid}"))
+
+
+def _cpu_seconds_in(folder: Path) -> float:
+    stat = (folder / "stat").read_text().rpartition(")")[2].split()
     return (int(stat[11]) + int(stat[12])) / _TICKS
 
 

@@ -1,0 +1,162 @@
+"""A share group of ten consumers: records a second, and the latency until the acknowledgement.
+
+ShareLoad.java has the clients. They stay in one JVM and one group for all measures, so that neither
+the start of the JVM nor an assignment is measured. docs/comparing.md describes the method.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka.admin import (  # type: ignore[attr-defined]
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+)
+
+from ottla.client.admin import Admin
+from tests.benchmark.compare.kafka_system import class_path
+from tests.benchmark.compare.open_loop import quantile
+from tests.benchmark.compare.samples import Measure
+from tests.benchmark.compare.session import QUIET, Session
+from tests.benchmark.compare.system import NODES, until
+
+CONSUMERS = 10
+SIZE = 1_000
+BACKLOG = 60_000
+RATE = 1_000
+LOW_RATE = 50
+"""Records a second that leave even a small machine partly idle."""
+WARM_UP_VARIABLE = "SHARE_WARM_UP_SECONDS"
+_WARM_UP_SECONDS = 30.0
+_WARM_CORES_MAX = 0.05
+"""The nodes are warm when their JIT compilers together use no more than this."""
+_SECONDS, _SETTLING_SECONDS = 5, 1
+_TRIES = 3
+_PATIENCE_SECONDS = 60.0
+_STATE_TOPIC = "__share_group_state"
+
+Load = Callable[[str], dict[str, Any]]
+"""Runs one command of ShareLoad.java, and returns its result."""
+
+
+def run(session: Session) -> None:
+    topic = session.new_topic()
+    _start_at_earliest(session.bootstrap, topic)
+    with _clients(session.bootstrap, topic) as load:
+        for _ in until(_PATIENCE_SECONDS, "some consumers receive no records"):
+            if load(f"steady {RATE} {RATE} {RATE}")["consumers"] == CONSUMERS:
+                break
+        _check_state_topic(session)
+        _warm_up(session, load)
+        compiling = _cores_from_now(session.system.compiler_seconds)
+        redelivered = sum(_throughput(session, load) for _ in range(_TRIES))
+        redelivered += sum(_latency(session, load, rate) for rate in (RATE, LOW_RATE))
+    title = "share group, JIT compilers of the nodes during the measures"
+    session.note(Measure("share/compiling", title, "cores", True), compiling())
+    title = "share group, deliveries beyond the first"
+    session.note(Measure("share/redelivered", title, "records", True), redelivered)
+
+
+def _warm_up(session: Session, load: Load) -> None:
+    """Both kinds of load in turn, until the nodes are warm or the time is over."""
+    seconds = float(os.environ.get(WARM_UP_VARIABLE, 0 if session.is_short else _WARM_UP_SECONDS))
+    ends_at = time.monotonic() + seconds
+    while time.monotonic() < ends_at:
+        compiling = _cores_from_now(session.system.compiler_seconds)
+        load(f"fill {BACKLOG // 2}")
+        load("drain")
+        load(f"steady {RATE} {3 * RATE} {3 * RATE}")
+        if compiling() <= _WARM_CORES_MAX:
+            return
+
+
+def _cores_from_now(cpu_seconds: Callable[[], float]) -> Callable[[], float]:
+    """Returns a function that reports the mean number of busy cores since this call."""
+    before, began = cpu_seconds(), time.monotonic()
+    return lambda: max(0.0, cpu_seconds() - before) / (time.monotonic() - began)
+
+
+def _throughput(session: Session, load: Load) -> int:
+    """Returns the number of redeliveries."""
+    count = session.scaled(BACKLOG)
+    title = f"share group of {CONSUMERS}, backlog"
+    load(f"fill {count}")
+    with session.cpu_per_gb(title, "share/backlog", count * SIZE):
+        found = load("drain")
+    session.note(Measure("share/backlog", title, "records/s", False, 1.0), count / found["seconds"])
+    return int(found["redelivered"])
+
+
+def _latency(session: Session, load: Load, rate: int) -> int:
+    """Returns the number of redeliveries."""
+    seconds = 2 if session.is_short else _SECONDS
+    skipped = rate * _SETTLING_SECONDS
+    cores = _cores_from_now(session.system.cpu_seconds)
+    found = load(f"steady {rate} {skipped + rate * seconds} {skipped}")
+    key, title = f"share/{rate}", f"share group of {CONSUMERS} at {rate:,} records/s"
+    for end, percent, aim in (("confirmed", 50, 1), ("confirmed", 99, 1), ("received", 50, None)):
+        text = f"{title}, produce → {end}, p{percent}"
+        value_ms = quantile(sorted(found[f"{end}_ns"]), percent / 100) / 1e6
+        session.note(Measure(f"{key}/{end}/p{percent}", text, "ms", True, aim), value_ms)
+    session.note(Measure(f"{key}/cpu", f"CPU of the nodes, {title}", "cores", True), cores())
+    return int(found["redelivered"])
+
+
+def _start_at_earliest(bootstrap: str, group: str) -> None:
+    """Otherwise the group would skip the records that are sent while it forms."""
+    admin = AdminClient({"bootstrap.servers": bootstrap, **QUIET})
+    entry = ConfigEntry(
+        "share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET
+    )
+    resource = ConfigResource("group", group, incremental_configs=[entry])
+    admin.incremental_alter_configs([resource])[resource].result(_PATIENCE_SECONDS)
+
+
+def _check_state_topic(session: Session) -> None:
+    """An acknowledgement must wait for the same number of replicas in both systems."""
+    session.system.wait_in_sync(_STATE_TOPIC)
+    with Admin(session.bootstrap, timeout_seconds=_PATIENCE_SECONDS) as admin:
+        partitions = admin.describe_topic(_STATE_TOPIC).partitions
+    if any(len(partition.replicas) != len(NODES) for partition in partitions):
+        raise RuntimeError(f"{_STATE_TOPIC} must have {len(NODES)} replicas")
+
+
+@contextlib.contextmanager
+def _clients(bootstrap: str, topic: str) -> Iterator[Load]:
+    source = Path(__file__).with_name("ShareLoad.java")
+    # The optimizing compiler of the clients' JVM would compete with the nodes for the cores.
+    java = ["java", "-Xms512M", "-Xmx512M", "-XX:TieredStopAtLevel=1", "-cp", class_path()]
+    with (
+        tempfile.TemporaryFile("w+") as errors,
+        subprocess.Popen(
+            [*java, str(source), bootstrap, topic, str(CONSUMERS), str(SIZE)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=errors,
+            text=True,
+        ) as process,
+    ):
+
+        def load(command: str) -> dict[str, Any]:
+            assert process.stdout is not None
+            print(command, file=process.stdin, flush=True)
+            if line := process.stdout.readline():
+                return dict(json.loads(line))
+            errors.seek(0)
+            reason = "".join(line for line in errors if not line.startswith("SLF4J"))
+            raise RuntimeError(f"ShareLoad failed in '{command}': {reason[:2000]}")
+
+        try:
+            yield load
+        finally:
+            process.kill()
