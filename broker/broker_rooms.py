@@ -181,6 +181,7 @@ class BrokerRooms:
             telemetry=self.telemetry,
             tokens=DelegationTokens(cache, secret_key, clock) if secret_key else None,
             departures=departures,
+            remote_ends=self.remote_ends,
             peers=PeerCheck(
                 settings.node_id,
                 cache,

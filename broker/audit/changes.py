@@ -133,6 +133,8 @@ CHANGES: Final[Mapping[ApiKey, Change]] = {
     ApiKey.EXPIRE_DELEGATION_TOKEN: Change("DELEGATION_TOKEN"),
     ApiKey.DELETE_GROUPS: Change("GROUP", ("groups_names",), "results"),
     ApiKey.OFFSET_DELETE: Change("GROUP"),
+    ApiKey.ALTER_SHARE_GROUP_OFFSETS: Change("GROUP"),
+    ApiKey.DELETE_SHARE_GROUP_OFFSETS: Change("GROUP"),
     ApiKey.UNREGISTER_BROKER: Change("BROKER", name=lambda part: part.broker_id),
     ApiKey.UPDATE_FEATURES: Change(
         "FEATURE", ("feature_updates",), "results", lambda part: part.feature

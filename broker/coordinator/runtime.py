@@ -100,6 +100,11 @@ class CoordinatorRuntime(Generic[MachineT]):
         shard = self._shards.get(index)
         return shard is not None and shard.machine is not None
 
+    def machine_at(self, index: int) -> MachineT | None:
+        """Return the state of a partition, for reading only; None if it is not active."""
+        shard = self._shards.get(index)
+        return None if shard is None else shard.machine
+
     def machines(self) -> tuple[MachineT, ...]:
         """Return the states of all active partitions, for reading only."""
         return tuple(s.machine for s in self._shards.values() if s.machine is not None)

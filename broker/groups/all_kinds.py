@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from broker.groups.classic.kind import ClassicKind
 from broker.groups.consumer.kind import ConsumerKind
 from broker.groups.kind import GroupKind
 
-ALL_KINDS: Final[tuple[type[GroupKind[Any]], ...]] = (ClassicKind, ConsumerKind)
+Kinds: TypeAlias = tuple[type[GroupKind[Any]], ...]
+
+COMMON_KINDS: Final[Kinds] = (ClassicKind, ConsumerKind)
+
+
+def all_kinds() -> Kinds:
+    """Return all kinds. The first call loads the rare ones, which would delay a node's start."""
+    from broker.groups.share.kind import ShareKind
+
+    return (*COMMON_KINDS, ShareKind)

@@ -10,13 +10,14 @@ log. Decisions change them directly, and they are lost with the coordinator.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from enum import Enum
 from typing import Any, ClassVar
 
 from broker.groups.requests import CommitRequest, GroupDescription
 from broker.groups.stored import Record
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid
 
 
 class Group(ABC):
@@ -89,7 +90,22 @@ class Group(ABC):
         of their commit counts."""
         return None
 
+    # ---- deleted topics
+
+    def stored_topics(self) -> Sequence[tuple[str, Uuid]]:
+        """Return (name, id) of the topics that the group keeps until `forget_topics`."""
+        return ()
+
+    def forget_topics(self, deleted: Container[Uuid]) -> Sequence[Record]:
+        """Return the records that remove deleted topics from the group."""
+        return ()
+
     # ---- deletion and tools
+
+    @property
+    def has_outside_state(self) -> bool:
+        """Whether the share coordinator must delete states before the group can be deleted."""
+        return False
 
     @property
     def is_unused(self) -> bool:

@@ -12,7 +12,7 @@ import asyncio
 import random
 import uuid
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from broker.control.metadata_cache import MetadataDelta
 from broker.coordinator.internal_topic import TOPIC, InternalTopic, TopicCreator
@@ -42,10 +42,15 @@ from broker.groups.settings import GroupSettings
 from broker.groups.stored import fit_a_record
 from broker.groups.topics_view import TopicsView
 from broker.replication.seams import LeadershipChange
+from controller.rules import RULES_FEATURE, rules_of
 from controller.state import GROUP, PartitionMetadata, TopicMetadata
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
+
+if TYPE_CHECKING:
+    from broker.groups.share.share_groups import ShareGroups
+    from broker.share_state.seams import ShareStates
 
 
 class Replicas(Protocol):
@@ -75,7 +80,10 @@ class GroupCoordinator:
         source: random.Random | None = None,
         *,
         node_id: int | None = None,
+        share_states: ShareStates | None = None,
     ) -> None:
+        self._share_states = share_states
+        self._share_groups: ShareGroups | None = None
         self._metadata = metadata
         self._settings = settings
         self._random: Final = source or random.SystemRandom()
@@ -102,9 +110,28 @@ class GroupCoordinator:
 
     async def run(self) -> None:
         """Load partitions, apply deadlines and remove old offsets until cancelled."""
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self.runtime.run())
-            tasks.create_task(self._tidy())
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self.runtime.run())
+                tasks.create_task(self._tidy())
+        finally:
+            if self._share_groups is not None:
+                self._share_groups.jobs.cancel(lambda group_id: True)
+
+    def share_groups(self) -> ShareGroups:
+        """Return the interface of share groups. Raises UNSUPPORTED_VERSION if there can be none."""
+        if self._share_groups is None:
+            from broker.groups.share.share_groups import ShareGroups
+
+            level = rules_of(self._metadata.state)
+            if level < 26 or self._share_states is None:
+                raise ProtocolError(
+                    ErrorCode.UNSUPPORTED_VERSION,
+                    f"share groups need {RULES_FEATURE} 26, and the cluster has {level}: "
+                    "run 'ottla upgrade finalize' first",
+                )
+            self._share_groups = ShareGroups(self, self._share_states)
+        return self._share_groups
 
     # ---- where a group lives
 
@@ -223,6 +250,16 @@ class GroupCoordinator:
         )
 
     def delete(self, group_id: str) -> asyncio.Future[None]:
+        """Delete a group. The states of its share partitions are deleted first, in a task."""
+        index = self._index_of(group_id)
+        machine = None if index is None else self.runtime.machine_at(index)
+        group = None if machine is None else machine.groups.get(group_id)
+        if group is None or group.members or not group.has_outside_state:
+            return self._delete_records(group_id)
+        deletion = self.share_groups().delete(group_id, lambda: self._delete_records(group_id))
+        return asyncio.ensure_future(deletion)
+
+    def _delete_records(self, group_id: str) -> asyncio.Future[None]:
         return self._submit(
             group_id, lambda m, ticket, turn: m.delete(group_id, ticket, turn), may_be_empty=True
         )
@@ -252,6 +289,10 @@ class GroupCoordinator:
 
     # ---- routing
 
+    def _index_of(self, group_id: str) -> int | None:
+        partition = self.partition_of(group_id)
+        return None if partition is None else partition.index
+
     def _submit(
         self, group_id: str, decide: Decide, *, may_be_empty: bool = False
     ) -> asyncio.Future[Any]:
@@ -279,8 +320,13 @@ class GroupCoordinator:
         return self._view
 
     def _on_leadership(self, change: LeadershipChange) -> None:
-        if change.topic == TOPIC:
-            self.runtime.on_leadership(change.index, change.leader_epoch, change.is_leader)
+        if change.topic != TOPIC:
+            return
+        former_epoch = self.runtime.leader_epoch(change.index)
+        self.runtime.on_leadership(change.index, change.leader_epoch, change.is_leader)
+        has_ended = former_epoch not in (None, self.runtime.leader_epoch(change.index))
+        if has_ended and self._share_groups is not None:
+            self._share_groups.jobs.cancel(lambda group: self._index_of(group) == change.index)
 
     def _on_metadata(self, delta: MetadataDelta) -> None:
         if delta.topics or delta.deleted or delta.snapshot or delta.acls:
@@ -315,7 +361,7 @@ class GroupCoordinator:
                 index,
                 lambda machine, turn: unknown.update(
                     (topic_id, topic)
-                    for topic, topic_id in machine.offsets.topic_ids()
+                    for topic, topic_id in machine.stored_topics()
                     if topic_id != NIL_UUID and topic_id not in known
                 ),
             )

@@ -60,6 +60,8 @@ class Surroundings:
     """Returns the cluster's topics in the current metadata."""
     configs: Callable[[str], Mapping[str, str]]
     """Returns the current settings of a group id."""
+    has_offsets: Callable[[str], bool] = lambda group_id: False
+    """Whether a group id has offsets, committed or in an open transaction."""
     groups: dict[str, Group] = field(default_factory=dict)
     """All groups by id. A decision adds groups that the log does not have yet: a new group, or one
     that replaces a group of another kind. `replay` then applies the records of the group."""

@@ -14,12 +14,12 @@ from broker.coordinator.deadlines import earlier
 from broker.coordinator.machine import Moment, Ticket, Turn
 from broker.coordinator.sweep import Sweep
 from broker.groups import records
-from broker.groups.all_kinds import ALL_KINDS
+from broker.groups.all_kinds import COMMON_KINDS, Kinds, all_kinds
 from broker.groups.classic.group import ClassicGroup
 from broker.groups.committers import check_committer
 from broker.groups.expiry import expire_group
 from broker.groups.group import Group
-from broker.groups.kind import GroupKind, KindRequest, Surroundings
+from broker.groups.kind import Decide, GroupKind, KindRequest, Surroundings
 from broker.groups.offsets import OffsetStore, append_offsets, fetch, forget_topics
 from broker.groups.pending import PendingOffsets
 from broker.groups.requests import (
@@ -66,29 +66,32 @@ class GroupMachine:
         configs: Callable[[str], Mapping[str, str]] = lambda group_id: {},
     ) -> None:
         """`topics` returns the current topics, and `configs` the current settings of a group."""
-        self._surroundings = Surroundings(settings, topics, configs)
+        self.offsets = offsets = OffsetStore()
+        self.pending = pending = PendingOffsets()
+        self._surroundings = Surroundings(
+            settings, topics, configs, lambda i: offsets.has(i) or bool(pending.of_group(i))
+        )
         self.groups = self._surroundings.groups
         """Groups of every kind, by id.
 
         Groups that have only offsets are not included: see `_find`.
         """
-        self.offsets = OffsetStore()
-        self.pending = PendingOffsets()
         self._settings = settings
         self._deadlines = self._surroundings.deadlines
-        self._kinds: dict[str, GroupKind[Any]] = {
-            kind.name: kind(self._surroundings) for kind in ALL_KINDS
-        }
-        self._requests = {
-            request: decide
-            for kind in self._kinds.values()
-            for request, decide in kind.requests.items()
-        }
+        self._kinds: dict[str, GroupKind[Any]] = {}
+        self._requests: dict[type[KindRequest[Any]], Decide] = {}
+        self._add_kinds(COMMON_KINDS)
         self._parked: dict[Ticket, str] = {}
         """The group of each request whose response waits for more than a commit of records."""
         self._is_live = False
         self._sweep = Sweep(settings.offsets_retention_check_interval_ms)
         """The progress of retention."""
+
+    def _add_kinds(self, kinds: Kinds) -> None:
+        for kind in kinds:
+            if kind.name not in self._kinds:
+                self._kinds[kind.name] = kind(self._surroundings)
+                self._requests.update(self._kinds[kind.name].requests)
 
     # ---- the log
 
@@ -115,6 +118,8 @@ class GroupMachine:
         if group is None or group.kind != record.kind:
             if record.is_tombstone:
                 return  # a tombstone of the kind that the group had before
+            if record.kind not in self._kinds:
+                self._add_kinds(all_kinds())
             group = self.groups[group_id] = self._kinds[record.kind].new_group(group_id)
         group.replay(record, is_live=self._is_live)
         if group.is_gone:
@@ -161,6 +166,8 @@ class GroupMachine:
 
     def ask(self, request: KindRequest[Any], ticket: Ticket, turn: Turn[Record]) -> None:
         """Decide a request that only one kind supports."""
+        if type(request) not in self._requests:
+            self._add_kinds(all_kinds())
         self._requests[type(request)](request, ticket, turn)
         self._decided(request.group_id, turn)
 
@@ -220,7 +227,7 @@ class GroupMachine:
         A group that has only offsets, committed or in an open transaction, counts as an empty
         classic group."""
         group = self.groups.get(group_id)
-        if group is None and (self.offsets.has(group_id) or self.pending.of_group(group_id)):
+        if group is None and self._surroundings.has_offsets(group_id):
             return ClassicGroup(group_id)
         return group
 
@@ -235,6 +242,13 @@ class GroupMachine:
         self, deleted: Mapping[Uuid, str], turn: Turn[Record], *, just_now: bool
     ) -> None:
         forget_topics(self.offsets, self.pending, deleted, turn, just_now=just_now)
+        for group in self.groups.values():
+            turn.records += group.forget_topics(deleted)
+
+    def stored_topics(self) -> set[tuple[str, Uuid]]:
+        """Return (name, id) of the topics that `forget_topics` can remove."""
+        of_groups = {topic for group in self.groups.values() for topic in group.stored_topics()}
+        return self.offsets.topic_ids() | of_groups
 
     # ---- tools
 
@@ -267,6 +281,10 @@ class GroupMachine:
         if group is None:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND)
         group.check_deletable()
+        if group.has_outside_state:
+            raise ProtocolError(
+                ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the group's share partitions still exist"
+            )
         offsets = {
             (topic, index): None
             for topic, partitions in self.offsets.of_group(group_id).items()

@@ -14,7 +14,8 @@ from struct import Struct
 from typing import Final
 
 from broker.coordinator.record_format import VERSION, read_version
-from broker.groups.all_kinds import ALL_KINDS
+from broker.groups.all_kinds import COMMON_KINDS, Kinds, all_kinds
+from broker.groups.kind import RecordFormat
 from broker.groups.stored import CommittedOffset, GroupPart, OffsetRecord, Record
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.messages.offset_commit_key import OffsetCommitKey
@@ -30,12 +31,17 @@ _OFFSET_KEY: Final = 1
 _OFFSET_VALUE: Final = 3
 _OFFSET_VALUE_WITH_EXPIRY: Final = 1
 _OFFSET_VALUE_WITH_TOPIC_ID: Final = 4
-_FORMATS: Final = {kind.name: kind.record_format for kind in ALL_KINDS}
-_FORMAT_OF_KEY: Final = {
-    version: record_format
-    for record_format in _FORMATS.values()
-    for version in record_format.KEY_VERSIONS
-}
+_FORMATS: Final[dict[str, RecordFormat]] = {}
+_FORMAT_OF_KEY: Final[dict[int, RecordFormat]] = {}
+
+
+def _add_formats(kinds: Kinds) -> None:
+    for kind in kinds:
+        _FORMATS[kind.name] = kind.record_format
+        _FORMAT_OF_KEY.update(dict.fromkeys(kind.record_format.KEY_VERSIONS, kind.record_format))
+
+
+_add_formats(COMMON_KINDS)
 
 
 def encode(record: Record) -> tuple[bytes, bytes | None]:
@@ -46,6 +52,8 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
         value = None if committed is None else _encode_offset(committed)
         return VERSION.pack(_OFFSET_KEY) + key.encode(_OFFSET_KEY), value
     if isinstance(record, GroupPart):
+        if record.kind not in _FORMATS:
+            _add_formats(all_kinds())
         return _FORMATS[record.kind].encode(record)
     raise TypeError(f"a {type(record).__name__} is not a record of __consumer_offsets")
 
@@ -65,6 +73,8 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
             return OffsetRecord(*names, committed)
         offset_key = OffsetCommitKey.decode(key, key_version, 2)
         return OffsetRecord(offset_key.group, offset_key.topic, offset_key.partition, committed)
+    if key_version not in _FORMAT_OF_KEY:
+        _add_formats(all_kinds())
     record_format = _FORMAT_OF_KEY.get(key_version)
     return None if record_format is None else record_format.decode(key, value)
 

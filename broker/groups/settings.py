@@ -6,7 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from ottla.core.config_spec import INT_MAX
-from ottla.core.group_configs import HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS
+from ottla.core.group_configs import (
+    HEARTBEAT_INTERVAL_MS,
+    SESSION_TIMEOUT_MS,
+    SHARE_HEARTBEAT_INTERVAL_MS,
+    SHARE_SESSION_TIMEOUT_MS,
+)
 from ottla.core.settings import setting
 
 
@@ -98,6 +103,55 @@ class GroupSettings:
         "(upgrade), back (downgrade), or both.",
         choices=("bidirectional", "upgrade", "downgrade", "disabled"),
     )
+    share_session_timeout_ms: int = setting(
+        "group.share.session.timeout.ms",
+        45_000,
+        "A member of a share group that sends no heartbeat for this time leaves the group. A "
+        "group may have its own value.",
+        minimum=1,
+        maximum=INT_MAX,
+    )
+    share_min_session_timeout_ms: int = setting(
+        "group.share.min.session.timeout.ms",
+        45_000,
+        "The shortest session timeout that a share group may have as its own.",
+        minimum=1,
+    )
+    share_max_session_timeout_ms: int = setting(
+        "group.share.max.session.timeout.ms",
+        60_000,
+        "The longest session timeout that a share group may have as its own.",
+        minimum=1,
+    )
+    share_heartbeat_interval_ms: int = setting(
+        "group.share.heartbeat.interval.ms",
+        5_000,
+        "How often the members of a share group send a heartbeat. A group may have its own value.",
+        minimum=1,
+        maximum=INT_MAX,
+    )
+    share_min_heartbeat_interval_ms: int = setting(
+        "group.share.min.heartbeat.interval.ms",
+        5_000,
+        "The shortest heartbeat interval that a share group may have as its own.",
+        minimum=1,
+    )
+    share_max_heartbeat_interval_ms: int = setting(
+        "group.share.max.heartbeat.interval.ms",
+        15_000,
+        "The longest heartbeat interval that a share group may have as its own.",
+        minimum=1,
+    )
+    share_max_size: int = setting(
+        "group.share.max.size",
+        200,
+        "The most members that one share group may have.",
+        minimum=1,
+        maximum=1_000,
+    )
+    share_assignor: str = setting(
+        "group.share.assignors", "simple", "The assignor of share groups.", choices=("simple",)
+    )
     offsets_retention_minutes: int = setting(
         "offsets.retention.minutes",
         10_080,
@@ -142,10 +196,26 @@ class GroupSettings:
             return self
         session_ms = int(configs.get(SESSION_TIMEOUT_MS, self.consumer_session_timeout_ms))
         heartbeat_ms = int(configs.get(HEARTBEAT_INTERVAL_MS, self.consumer_heartbeat_interval_ms))
+
+        def own(name: str, default: int, low: int, high: int) -> int:
+            return min(max(int(configs[name]), low), high) if name in configs else default
+
         return replace(
             self,
             consumer_session_timeout_ms=session_ms,
             consumer_heartbeat_interval_ms=heartbeat_ms,
+            share_session_timeout_ms=own(
+                SHARE_SESSION_TIMEOUT_MS,
+                self.share_session_timeout_ms,
+                self.share_min_session_timeout_ms,
+                self.share_max_session_timeout_ms,
+            ),
+            share_heartbeat_interval_ms=own(
+                SHARE_HEARTBEAT_INTERVAL_MS,
+                self.share_heartbeat_interval_ms,
+                self.share_min_heartbeat_interval_ms,
+                self.share_max_heartbeat_interval_ms,
+            ),
         )
 
     @property

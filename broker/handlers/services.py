@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from broker.groups.settings import GroupSettings
     from broker.quotas.client_quotas import ClientQuotas
     from broker.replication.manager import ReplicaManager
+    from broker.replication.remote_ends import RemoteEnds
     from broker.security.delegation_tokens import DelegationTokens
     from broker.telemetry.receiver import TelemetryReceiver
     from broker.transactions.admission import Admissions
@@ -77,6 +78,8 @@ class BrokerServices:
     """None if no client has a quota."""
     peers: PeerCheck | None = None
     """None if a response may name leaders without a check that they accept connections."""
+    remote_ends: RemoteEnds | None = None
+    """None if no other broker can be asked where its logs end."""
     tokens: DelegationTokens | None = None
     """None without delegation.token.secret.key. The cluster then has no delegation tokens."""
     telemetry: TelemetryReceiver | None = None

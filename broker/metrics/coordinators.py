@@ -9,7 +9,7 @@ from typing import Any
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
 from broker.coordinator.runtime import CoordinatorRuntime
-from broker.groups.all_kinds import ALL_KINDS
+from broker.groups.all_kinds import all_kinds
 from broker.groups.group_coordinator import GroupCoordinator
 from broker.groups.stored import CommittedOffset
 from broker.metrics.caps import GROUP_TOPICS_MAX, LeftOut
@@ -92,7 +92,7 @@ def group_families(
             if number % ENTRIES_PER_PAUSE == 0:
                 yield None
         offsets += machine.offsets.count
-    known = [(kind.name, state) for kind in ALL_KINDS for state in kind.states]
+    known = [(kind.name, state) for kind in all_kinds() for state in kind.states]
     yield with_series(
         GaugeMetricFamily(
             "ottla_groups",

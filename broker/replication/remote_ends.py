@@ -72,6 +72,17 @@ class RemoteEnds:
             missed, self._missed = self._missed, {}
             await self._ask(list(missed))
 
+    async def ask(self, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, Bounds]:
+        """Ask the leaders at once. The result omits the partitions that no leader reports."""
+        by_leader: dict[int, list[TopicPartition]] = {}
+        for partition in partitions[:PARTITIONS_MAX]:
+            leader_id = self._maybe_leader(*partition)
+            if leader_id is not None:
+                by_leader.setdefault(leader_id, []).append(partition)
+        found: dict[TopicPartition, Bounds] = {}
+        await asyncio.gather(*(self._ask_leader(*one, found) for one in by_leader.items()))
+        return found
+
     async def _ask(self, partitions: Sequence[TopicPartition]) -> None:
         by_leader: dict[int, list[TopicPartition]] = {}
         kept: dict[TopicPartition, Bounds] = {}
@@ -84,7 +95,7 @@ class RemoteEnds:
             if number % _PARTITIONS_PER_PAUSE == 0:
                 await asyncio.sleep(0)
         self._known = kept
-        await asyncio.gather(*(self._ask_leader(*one) for one in by_leader.items()))
+        await asyncio.gather(*(self._ask_leader(*one, kept) for one in by_leader.items()))
 
     def _maybe_leader(self, topic: str, index: int) -> int | None:
         known = self._metadata.state.topic_named(topic)
@@ -94,7 +105,12 @@ class RemoteEnds:
         leader_id = known.partitions[index].leader_id
         return None if leader_id == self._node_id else leader_id
 
-    async def _ask_leader(self, leader_id: int, partitions: Sequence[TopicPartition]) -> None:
+    async def _ask_leader(
+        self,
+        leader_id: int,
+        partitions: Sequence[TopicPartition],
+        found: dict[TopicPartition, Bounds],
+    ) -> None:
         channel = await self._channels.maybe_to(leader_id)
         if channel is None:
             return
@@ -120,7 +136,7 @@ class RemoteEnds:
                 logger.debug("the answer of broker %d does not fit the question", leader_id)
                 return
             told = zip(some, zip(starts, ends, strict=True), strict=True)
-            self._known.update((partition, bounds) for partition, bounds in told if bounds[1] >= 0)
+            found.update((partition, bounds) for partition, bounds in told if bounds[1] >= 0)
 
 
 def _pieces(partitions: Sequence[TopicPartition]) -> Iterator[list[TopicPartition]]:

@@ -422,6 +422,42 @@ CASES: Final = (
         {"group_ids": [GROUP]},
         (group(Op.DESCRIBE), topic(Op.DESCRIBE)),
     ),
+    Case(
+        ApiKey.SHARE_GROUP_HEARTBEAT,
+        1,
+        {"group_id": GROUP, "member_id": MEMBER, "subscribed_topic_names": [TOPIC]},
+        (group(Op.READ), topic(Op.DESCRIBE)),
+    ),
+    Case(
+        ApiKey.SHARE_GROUP_DESCRIBE,
+        1,
+        {"group_ids": [GROUP]},
+        (group(Op.DESCRIBE), topic(Op.DESCRIBE)),
+    ),
+    Case(
+        ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
+        0,
+        {"groups": [{"group_id": GROUP, "topics": [{"topic_name": TOPIC, "partitions": [0]}]}]},
+        (group(Op.DESCRIBE), topic(Op.DESCRIBE)),
+    ),
+    Case(
+        ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
+        0,
+        {"groups": [{"group_id": GROUP, "topics": None}]},
+        (group(Op.DESCRIBE), hidden(topic(Op.DESCRIBE))),
+    ),
+    Case(
+        ApiKey.ALTER_SHARE_GROUP_OFFSETS,
+        0,
+        {"group_id": GROUP, "topics": _partitions("topic_name", partition_index=0)},
+        (group(Op.READ), topic(Op.READ)),
+    ),
+    Case(
+        ApiKey.DELETE_SHARE_GROUP_OFFSETS,
+        0,
+        {"group_id": GROUP, "topics": [{"topic_name": TOPIC}]},
+        (group(Op.DELETE), topic(Op.READ)),
+    ),
     Case(ApiKey.LIST_CONFIG_RESOURCES, 1, {}, (cluster(Op.DESCRIBE_CONFIGS),)),
     Case(
         ApiKey.DESCRIBE_TOPIC_PARTITIONS,

@@ -23,7 +23,11 @@ from broker.groups.requests import (
     JoinResult,
     SyncResult,
 )
+from broker.groups.share.requests import DescribeShareGroup, ShareGroupDescription
+from broker.groups.share.stored import StoredCurrent, StoredMember
 from broker.groups.stored import CommittedOffset
+from broker.groups.topics_view import TopicsView
+from broker.share_state.seams import ShareKey, ShareState
 from broker.transactions.requests import ProducerIdentity, TransactionListing
 from broker.transactions.states import TransactionState
 from broker.transactions.stored import StoredTransaction
@@ -159,6 +163,12 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
     beat = ConsumerHeartbeatResult(MEMBER, 1, 5_000, assigned)
     committed = CommittedOffset(5, -1, "", 0, topic_id=topic_id)
     ok = [ErrorCode.NONE]
+    worker = StoredMember(None, "client", "/127.0.0.1", (TOPIC,)), StoredCurrent(1, 0, assigned)
+    share_groups = Part(
+        changed,
+        reads={"read_states": {ShareKey(GROUP, topic_id, 0): ShareState(0, 5)}},
+        changes={"heartbeat": beat, "reset": None, "delete_offsets": {topic_id}},
+    )
     groups = Part(
         changed,
         reads={
@@ -167,6 +177,7 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
             "fetch": [FetchedOffset(TOPIC, 0, committed)],
             "wait_partition": SimpleNamespace(index=0),
             "describe_consumers": description,
+            "describe_share_group": ShareGroupDescription("Stable", 1, 1, "", {MEMBER: worker}),
         },
         changes={
             "join": JoinResult(MEMBER, 1, "consumer", "range", MEMBER),
@@ -182,14 +193,15 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
         new_member_id=lambda prefix: MEMBER,
         is_current=lambda fetched: True,
         partition_of=lambda group_id: SimpleNamespace(index=0, leader_id=1),
-        topics_view=lambda: SimpleNamespace(names={topic_id: TOPIC}),
+        topics_view=lambda: TopicsView({TOPIC: (topic_id, 1)}),
+        share_groups=lambda: share_groups,
         topic=Part(changed, changes={"ensure": None}, metadata=None),
     )
-    groups.__dict__["ask"] = lambda request: (
-        groups.describe_consumers()
-        if isinstance(request, DescribeConsumers)
-        else groups.consumer_heartbeat()
-    )
+    reads = {
+        DescribeConsumers: groups.describe_consumers,
+        DescribeShareGroup: groups.describe_share_group,
+    }
+    groups.__dict__["ask"] = lambda request: reads.get(type(request), groups.consumer_heartbeat)()
     return groups
 
 

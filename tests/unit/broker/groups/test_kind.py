@@ -114,7 +114,7 @@ class QueueKind(GroupKind[Queue]):
 @pytest.fixture
 def driver(monkeypatch: pytest.MonkeyPatch) -> GroupDriver:
     """The one registration is the tuple of all kinds; the formats are made from it."""
-    monkeypatch.setattr(module, "ALL_KINDS", (*module.ALL_KINDS, QueueKind))
+    monkeypatch.setattr(module, "all_kinds", lambda: (QueueKind,))
     monkeypatch.setitem(records._FORMATS, "queue", QueueKind.record_format)
     monkeypatch.setitem(records._FORMAT_OF_KEY, 99, QueueKind.record_format)
     driver = GroupDriver()
