@@ -1,5 +1,5 @@
 """A small synchronous Kafka client over blocking sockets: `Producer`, `TransactionalProducer`,
-`Consumer` and `Admin`.
+`Consumer`, `ShareConsumer` and `Admin`.
 
 It needs neither threads nor an event loop, and talks to any Kafka-compatible cluster::
 
@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from ottla.client.options import ClientOptions
     from ottla.client.producer import Producer
     from ottla.client.security import Security
+    from ottla.client.share_consumer import ShareConsumer
     from ottla.client.transactional_producer import TransactionalProducer
 
 __all__ = [
@@ -57,6 +58,7 @@ __all__ = [
     "Producer",
     "ProducerFencedError",
     "Security",
+    "ShareConsumer",
     "TransactionAbortableError",
     "TransactionalProducer",
     "UnsupportedApiError",
@@ -66,6 +68,7 @@ _MODULES = {"Admin": "admin", "ClientOptions": "options", "Consumer": "consumer"
 _MODULES |= {
     "Producer": "producer",
     "Security": "security",
+    "ShareConsumer": "share_consumer",
     "TransactionalProducer": "transactional_producer",
 }
 

@@ -18,6 +18,7 @@ from ottla.client import (
     quorum,
     quotas,
     reassignments,
+    share_admin,
     transactions,
     users,
 )
@@ -38,6 +39,7 @@ from ottla.client.model import (
     NewTopic,
     OffsetSpec,
     QuorumDescription,
+    ShareOffset,
     TopicDescription,
 )
 from ottla.client.offsets import TopicPartition, list_offsets
@@ -55,6 +57,7 @@ from ottla.client.users import UserDescription
 from ottla.core.acls import Acl, AclFilter
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.in_flight import InFlight
 from ottla.core.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_partitions_request import (
@@ -335,8 +338,8 @@ class Admin(ClientContext):
         return group_admin.list_groups(self._cluster)
 
     def describe_group(self, group_id: str) -> GroupDescription:
-        """Describe one group. An unknown group has the state ``Dead``, or raises GROUP_ID_NOT_FOUND
-        if the broker supports KIP-1043."""
+        """Describe one group of any type. An unknown group has the state ``Dead``, or raises
+        GROUP_ID_NOT_FOUND if the broker supports KIP-1043."""
         return group_admin.describe_group(self._cluster, group_id)
 
     def committed_offsets(self, group_id: str) -> dict[TopicPartition, int]:
@@ -351,6 +354,28 @@ class Admin(ClientContext):
         """Delete committed offsets. GROUP_SUBSCRIBED_TO_TOPIC: a member of the group reads the
         topic."""
         group_admin.delete_offsets(self._cluster, group_id, partitions)
+
+    def share_offsets(self, group_id: str) -> dict[TopicPartition, ShareOffset]:
+        """The start offset and the lag of a share group, by (topic, partition)."""
+        return share_admin.share_offsets(self._cluster, group_id)
+
+    def set_share_offsets(self, group_id: str, offsets: Mapping[TopicPartition, int]) -> None:
+        """Set start offsets of a share group, and create the group if it does not exist. The group
+        forgets its acknowledgements and delivery counts in these partitions. ProtocolError
+        NON_EMPTY_GROUP, UNKNOWN_TOPIC_OR_PARTITION."""
+        share_admin.set_share_offsets(self._cluster, group_id, offsets)
+
+    def delete_share_offsets(self, group_id: str, topics: Sequence[str]) -> None:
+        """Delete a share group's progress in whole topics. ProtocolError NON_EMPTY_GROUP."""
+        share_admin.delete_share_offsets(self._cluster, group_id, topics)
+
+    def records_in_flight(
+        self, group_id: str, partitions: Collection[TopicPartition]
+    ) -> dict[TopicPartition, InFlight]:
+        """The unfinished deliveries of a share group. A partition is absent if its leader does not
+        respond or is not an Ottla broker. The call needs Describe and DescribeConfigs on the group,
+        and Describe on the topics."""
+        return share_admin.records_in_flight(self._cluster, group_id, partitions)
 
     def delete_groups(self, group_ids: Sequence[str]) -> None:
         """Delete groups with their offsets. ProtocolError NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND."""

@@ -61,13 +61,13 @@ class GroupCoordinatorLink:
             self.forget()
             raise
 
-    def check(self, code: int, subject: str | None = None) -> None:
+    def check(self, code: int, subject: str | None = None, message: str | None = None) -> None:
         """Raise the error for `code`, about `subject` or else about the group. If the coordinator
-        has moved, the next request looks it up again."""
+        has moved, the next request looks it up again. `message` is the broker's text."""
         if code in _MOVED:
             self.forget()
             subject = None
-        check_code(code, subject or self.subject)
+        check_code(code, subject or self.subject, message)
 
     def connection(self) -> Connection:
         if self._connection is None or self._connection.closed:

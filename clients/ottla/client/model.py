@@ -143,14 +143,26 @@ class GroupListing:
 
 
 @dataclass(frozen=True, slots=True)
+class StreamsTasks:
+    """The tasks of a member of a streams group, as (subtopology id, partition)."""
+
+    process_id: str
+    active: tuple[tuple[str, int], ...]
+    standby: tuple[tuple[str, int], ...]
+    warmup: tuple[tuple[str, int], ...]
+
+
+@dataclass(frozen=True, slots=True)
 class GroupMember:
-    """A member and its assigned partitions, as (topic, partition)."""
+    """A member and its assigned partitions, as (topic, partition). A member of a streams group has
+    `tasks`, and its partitions are the inputs of its active tasks."""
 
     member_id: str
     instance_id: str | None
     client_id: str
     client_host: str
     partitions: tuple[tuple[str, int], ...]
+    tasks: StreamsTasks | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +175,18 @@ class GroupDescription:
     protocol: str
     coordinator_id: int
     members: tuple[GroupMember, ...]
+    type: str = "classic"
+    """classic, consumer, share or streams"""
+
+
+@dataclass(frozen=True, slots=True)
+class ShareOffset:
+    """The progress of a share group in one partition. Both values are None before it has begun."""
+
+    start_offset: int | None
+    """Every record below this offset is finished."""
+    lag: int | None
+    """The number of unfinished records. A broker before Kafka 4.2 does not report it."""
 
 
 @dataclass(frozen=True, slots=True)
