@@ -122,6 +122,8 @@ def set_(
 
       ottla config set consumer.session.timeout.ms=50s --group billing
 
+      ottla config set share.record.lock.duration.ms=1m --group workers
+
       ottla config set metrics=org.apache.kafka.producer. interval.ms=60000 --client-metrics all
     """
     resource = _resource(topic, broker, all_brokers, group, client_metrics)

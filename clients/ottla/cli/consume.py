@@ -6,17 +6,17 @@ import base64
 import contextlib
 import json
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from enum import StrEnum
 from types import FrameType
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
 from ottla.cli import common
 from ottla.cli.common import BootstrapOption
-from ottla.cli.output import flush, write
-from ottla.cli.target import find_target
+from ottla.cli.output import flush, note, write
+from ottla.cli.target import Target, find_target
 from ottla.cli.units import seconds
 
 if TYPE_CHECKING:
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 _POLL_SECONDS = 0.5
 _RECORDS_MAX = 500
+_Record = TypeVar("_Record")
 
 
 class IsolationChoice(StrEnum):
@@ -53,6 +54,14 @@ def consume(
             "--group",
             "-g",
             help="Read as a member of this consumer group, from its committed offsets.",
+        ),
+    ] = None,
+    share: Annotated[
+        str | None,
+        typer.Option(
+            "--share",
+            metavar="GROUP",
+            help="Read as a member of this share group, and accept each record after printing it.",
         ),
     ] = None,
     max_messages: Annotated[
@@ -98,19 +107,26 @@ def consume(
 
       ottla consume orders --group billing --json
 
+      ottla consume jobs --share workers --max-messages 10
+
       ottla consume orders --partition 0 --offset 42 --max-messages 1
 
       ottla consume transfers --from-beginning --isolation read_committed
     """
-    if group is not None and (partition is not None or offset is not None):
+    if share is not None:
+        _check_share_options(share, group, from_beginning=from_beginning, isolation=isolation)
+    if (group is not None or share is not None) and (partition is not None or offset is not None):
         raise typer.BadParameter("a group chooses its partitions and offsets by itself")
     if offset is not None and partition is None:
         raise typer.BadParameter("an offset belongs to a partition: add --partition")
     if offset is not None and from_beginning:
         raise typer.BadParameter("--offset and --from-beginning exclude each other")
+    target = find_target(bootstrap)
+    if share is not None:
+        _consume_shared(target, share, topic, max_messages, timeout, key=key, as_json=json_output)
+        return
     from ottla.client.consumer import Consumer
 
-    target = find_target(bootstrap)
     consumer = Consumer(
         target.bootstrap,
         group=group,
@@ -120,19 +136,77 @@ def consume(
     )
     with _until_interrupted() as interrupted, consumer:
         _choose(consumer, topic, group, partition, offset, from_beginning=from_beginning)
-        left = max_messages
-        idle = 0.0
-        while not interrupted and (left is None or left > 0):
-            wait = _POLL_SECONDS if timeout is None else min(_POLL_SECONDS, timeout - idle)
-            records = consumer.poll(max(0.0, wait), min(left or _RECORDS_MAX, _RECORDS_MAX))
+        for records in _polls(consumer.poll, _RECORDS_MAX, max_messages, timeout, interrupted):
             for record in records:
                 write(_line(record, with_key=key, as_json=json_output))
             flush()
-            if left is not None:
-                left -= len(records)
-            idle = 0.0 if records else idle + wait
-            if timeout is not None and not records and idle >= timeout:
-                break
+
+
+def _check_share_options(
+    share: str, group: str | None, *, from_beginning: bool, isolation: IsolationChoice
+) -> None:
+    if group is not None:
+        raise typer.BadParameter("--group and --share exclude each other")
+    if from_beginning:
+        raise typer.BadParameter(
+            "all members of a share group start at the same offset; instead of --from-beginning, "
+            f"run 'ottla config set share.auto.offset.reset=earliest --group {share}' before the "
+            "group's first use, or 'ottla group reset-offsets' later"
+        )
+    if isolation is IsolationChoice.READ_COMMITTED:
+        raise typer.BadParameter(
+            "all members of a share group have the same isolation level; instead of --isolation, "
+            f"run 'ottla config set share.isolation.level=read_committed --group {share}'"
+        )
+
+
+def _consume_shared(
+    target: Target,
+    group: str,
+    topic: str,
+    max_messages: int | None,
+    timeout: float | None,
+    *,
+    key: bool,
+    as_json: bool,
+) -> None:
+    from ottla.client.share_consumer import MAX_RECORDS, ShareConsumer
+
+    options = common.client_options(security=target.security)
+    consumer = ShareConsumer(target.bootstrap, group=group, options=options)
+    with _until_interrupted() as interrupted, consumer:
+        consumer.subscribe([topic])
+        for records in _polls(consumer.poll, MAX_RECORDS, max_messages, timeout, interrupted):
+            for record in records:
+                count = record.delivery_count
+                write(_line(record, with_key=key, as_json=as_json, delivery_count=count))
+                flush()
+                consumer.accept(record)
+            if unconfirmed := consumer.commit():
+                note(
+                    f"The broker did not confirm {len(unconfirmed)} of the printed records; they "
+                    "may be delivered again."
+                )
+
+
+def _polls(
+    poll: Callable[[float, int], list[_Record]],
+    records_max: int,
+    left: int | None,
+    timeout: float | None,
+    interrupted: list[int],
+) -> Iterator[list[_Record]]:
+    """Poll until the command ends, and never ask for more than `left` records in all."""
+    idle = 0.0
+    while not interrupted and (left is None or left > 0):
+        wait = _POLL_SECONDS if timeout is None else min(_POLL_SECONDS, timeout - idle)
+        records = poll(max(0.0, wait), min(left or records_max, records_max))
+        yield records
+        if left is not None:
+            left -= len(records)
+        idle = 0.0 if records else idle + wait
+        if timeout is not None and not records and idle >= timeout:
+            return
 
 
 def _choose(
@@ -169,20 +243,21 @@ def _until_interrupted() -> Iterator[list[int]]:
     """
     interrupted: list[int] = []
 
-    def note(number: int, frame: FrameType | None) -> None:
+    def remember(number: int, frame: FrameType | None) -> None:
         interrupted.append(number)
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
-    before = signal.signal(signal.SIGINT, note)
+    before = signal.signal(signal.SIGINT, remember)
     try:
         yield interrupted
     finally:
         signal.signal(signal.SIGINT, before)
 
 
-def _line(record: ConsumerRecord, *, with_key: bool, as_json: bool) -> bytes:
+def _line(record: ConsumerRecord, *, with_key: bool, as_json: bool, **more: int) -> bytes:
+    """`more` has further fields for JSON."""
     if as_json:
-        return json.dumps(_json(record), ensure_ascii=False).encode() + b"\n"
+        return json.dumps(_json(record) | more, ensure_ascii=False).encode() + b"\n"
     value = (record.value or b"") + b"\n"
     return (record.key or b"") + b"\t" + value if with_key else value
 

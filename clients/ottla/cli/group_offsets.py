@@ -35,7 +35,7 @@ def reset_offsets(
     ] = None,
     all_topics: Annotated[
         bool,
-        typer.Option("--all-topics", help="All topics for which the group has committed offsets."),
+        typer.Option("--all-topics", help="All topics for which the group has offsets."),
     ] = False,
     to_earliest: Annotated[bool, typer.Option("--to-earliest", help="To the log's start.")] = False,
     to_latest: Annotated[bool, typer.Option("--to-latest", help="To the log's end.")] = False,
@@ -61,21 +61,28 @@ def reset_offsets(
     to_offset: Annotated[
         int | None, typer.Option("--to-offset", metavar="OFFSET", min=0, help="To this offset.")
     ] = None,
+    share: Annotated[
+        bool,
+        typer.Option("--share", help="If the group does not exist, create it as a share group."),
+    ] = False,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Set the committed offsets of a group. Its consumers must be stopped.
+    """Set the offsets at which a group continues. Its consumers must be stopped.
 
     Without --execute, the command only shows the new offsets. An offset outside the log becomes
-    its start or end.
+    its start or end. A share group delivers all records from the new offset on, including those
+    that it has accepted before.
 
     Examples:
 
       ottla group reset-offsets payments --topic orders --to-earliest
 
       ottla group reset-offsets payments --all-topics --shift-by -100 --execute
+
+      ottla group reset-offsets workers --share --topic jobs --to-earliest --execute
     """
     execute = is_executed(dry_run, execute, by_default=False)
     given = [to_earliest, to_latest, to_datetime is not None, shift_by is not None]
@@ -88,9 +95,18 @@ def reset_offsets(
     moment_ms = None if to_datetime is None else _moment_ms(to_datetime)
     with common.admin(bootstrap) as admin:
         found = _described(admin, group_id)
-        committed = {} if found is None else admin.committed_offsets(group_id)
+        is_share = share if found is None else found.type == "share"
+        if share and not is_share:
+            raise typer.BadParameter(f"group {group_id} exists, and is not a share group")
+        shared = admin.share_offsets(group_id) if found is not None and is_share else {}
+        if found is None or is_share:
+            committed = {p: o.start_offset for p, o in shared.items() if o.start_offset is not None}
+        else:
+            committed = admin.committed_offsets(group_id)
         partitions = (
-            existing(admin, sorted(committed)) if all_topics else _partitions(admin, topic or [])
+            existing(admin, sorted({*committed, *shared}))
+            if all_topics
+            else _partitions(admin, topic or [])
         )
         if not partitions:
             raise typer.BadParameter(
@@ -107,7 +123,9 @@ def reset_offsets(
                     f"group {group_id} is {found.state} with {len(found.members)} members; stop "
                     "its consumers first"
                 )
-            admin.set_offsets(group_id, plan)
+            (admin.set_share_offsets if is_share else admin.set_offsets)(group_id, plan)
+    # A share group may have finished records above its start offset.
+    lags = {p: shared[p].lag if p in shared else logs.lag(p, committed.get(p)) for p in plan}
     if json_output:
         print_json(
             {
@@ -120,7 +138,7 @@ def reset_offsets(
                         "current": committed.get((name, index)),
                         "new": plan[name, index],
                         "difference": _difference(plan, committed, (name, index)),
-                        "lag_before": logs.lag((name, index), committed.get((name, index))),
+                        "lag_before": lags[name, index],
                         "lag": logs.lag((name, index), plan[name, index]),
                     }
                     for name, index in plan
@@ -135,7 +153,7 @@ def reset_offsets(
                 name,
                 str(index),
                 number(committed.get((name, index))),
-                number(logs.lag((name, index), committed.get((name, index)))),
+                number(lags[name, index]),
                 str(new),
                 _signed(_difference(plan, committed, (name, index))),
                 number(logs.lag((name, index), new)),
@@ -160,7 +178,8 @@ def delete_offsets(
     """Delete a group's committed offsets for topics to which no member is subscribed.
 
     A consumer that reads them again starts where auto.offset.reset says. Without --execute, the
-    command only shows the offsets.
+    command only shows the offsets. A share group must have no members, and deletes the offsets of
+    whole topics.
 
     Examples:
 
@@ -170,9 +189,16 @@ def delete_offsets(
     """
     execute = is_executed(dry_run, execute, by_default=False)
     with common.admin(bootstrap) as admin:
-        committed = admin.committed_offsets(group_id)
+        is_share = _is_share_group(admin, group_id)
+        if is_share and any(":" in text for text in topics):
+            raise typer.BadParameter(
+                "a share group deletes the offsets of whole topics; leave out the partitions"
+            )
+        committed = offsets_of(admin, group_id, is_share=is_share)
         chosen = _committed_in(committed, group_id, topics)
-        if execute:
+        if execute and is_share:
+            admin.delete_share_offsets(group_id, sorted(set(topics)))
+        elif execute:
             admin.delete_offsets(group_id, chosen)
     if json_output:
         print_json(
@@ -187,13 +213,35 @@ def delete_offsets(
         )
         return
     print_table(
-        ["Topic", "#Partition", "#Committed"],
-        [[name, str(index), str(committed[name, index])] for name, index in chosen],
+        ["Topic", "#Partition", "#Start offset" if is_share else "#Committed"],
+        [[name, str(index), number(committed[name, index])] for name, index in chosen],
     )
     say("Deleted." if execute else "Nothing is deleted yet: add --execute to do it.")
 
 
+def offsets_of(
+    admin: Admin, group_id: str, *, is_share: bool
+) -> Mapping[TopicPartition, int | None]:
+    """Committed offsets, or the start offsets of a share group (None before the first fetch)."""
+    if is_share:
+        return {p: one.start_offset for p, one in admin.share_offsets(group_id).items()}
+    return admin.committed_offsets(group_id)
+
+
 # ---- arguments
+
+
+def _is_share_group(admin: Admin, group_id: str) -> bool:
+    from ottla.core.errors import ErrorCode, ProtocolError
+
+    try:
+        found = _described(admin, group_id)
+    except ProtocolError as error:
+        if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            raise
+        # The members read a topic that the user may not see. The group's type is no secret.
+        return any(g.group_id == group_id and g.type == "share" for g in admin.list_groups())
+    return found is not None and found.type == "share"
 
 
 def _described(admin: Admin, group_id: str) -> GroupDescription | None:
@@ -232,7 +280,7 @@ def _topic_and_partitions(text: str) -> tuple[str, list[int] | None]:
 
 
 def _committed_in(
-    committed: Mapping[TopicPartition, int], group_id: str, topics: list[str]
+    committed: Mapping[TopicPartition, int | None], group_id: str, topics: list[str]
 ) -> list[TopicPartition]:
     """The committed partitions that `topics` names. OttlaError: nothing is committed for one of
     them."""

@@ -49,7 +49,7 @@ def test_list(ottla: CommandLine) -> None:
     assert listed("--type", "consumer") == ["modern"]
     assert listed("--type", "classic", "--state", "stable") == ["readers"]
     assert listed("--type", "classic", "--type", "consumer") == ["idle", "modern", "readers"]
-    assert ottla("group", "list", "--type", "share").code == 2
+    assert ottla("group", "list", "--type", "queue").code == 2
     done = ottla("group", "list")
     assert [line.split()[0] for line in done.lines if "consumer" in line] == listed()
 
