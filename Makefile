@@ -38,7 +38,7 @@ format: $(READY) ## Format and mend what can be mended
 
 # protoc looks for its plugins on the PATH. A virtual path (package/generated=proto) makes the imports
 # inside generated code right.
-CONTRACTS := controller/control controller/metadata controller/raft broker/replication broker/transactions broker/high_watermarks
+CONTRACTS := controller/control controller/metadata controller/raft broker/replication broker/transactions broker/high_watermarks broker/links broker/shares
 generate: $(READY) ## Write the code and the pages of docs/ that are made from others
 	@for contract in $(CONTRACTS); do \
 	  folder=$${contract%/*}/generated; name=$${contract##*/}; \

@@ -21,6 +21,8 @@ from broker.fetching.sessions import FetchSessionCache
 from broker.groups.group_coordinator import GroupCoordinator
 from broker.handlers.services import BrokerServices
 from broker.internal.channels import InternalChannels
+from broker.internal.link_service import LinkService
+from broker.internal.links import Links
 from broker.internal.tls import NodeTls
 from broker.node_settings import NodeSettings
 from broker.node_settings.live import LiveSettings
@@ -33,6 +35,9 @@ from broker.replication.unproven_replicas import UnprovenReplicas
 from broker.security.authorizer import AclAuthorizer, AllowAll, Authorizer
 from broker.security.delegation_tokens import DelegationTokens
 from broker.security.settings import AccessSettings
+from broker.share_state.client import ShareStateClient
+from broker.share_state.share_coordinator import ShareCoordinator
+from broker.shares.dead_letters.writer import DeadLetterWriter
 from broker.telemetry.receiver import TelemetryReceiver
 from broker.transactions.admission import Admissions
 from broker.transactions.channel import TransactionChannel
@@ -127,6 +132,7 @@ class BrokerRooms:
             self.client,
             replica_count=settings.controller.default_replication_factor,
         )
+        self._open_share_state(settings, cache, clock, tls)
         self.groups = GroupCoordinator(
             self.replicas,
             cache,
@@ -134,6 +140,7 @@ class BrokerRooms:
             settings.groups,
             clock,
             node_id=settings.node_id,
+            share_states=self.share_states,
         )
         markers = MarkerWriter(self.replicas, self.groups)
         self.channels = InternalChannels(cache, lambda: tls.current().credentials)
@@ -157,7 +164,11 @@ class BrokerRooms:
         )
         self.channel.coordinator = self.transactions
         self.topic_settings = TopicSettings(
-            settings.node_id, cache, self.client.configs, settings.transactions.topic_min_isr
+            settings.node_id,
+            cache,
+            self.client.configs,
+            settings.transactions.topic_min_isr,
+            settings.share_state.topic_min_isr,
         )
         self.transaction_service = TransactionService(
             settings.node_id, settings.cluster_id, markers, self.transactions
@@ -176,6 +187,8 @@ class BrokerRooms:
             transaction_gate=self.channel,
             markers=markers,
             admissions=Admissions(self.channel, verifies=settings.transactions.verifies_partitions),
+            share_coordinator=self.share_coordinator,
+            share_states=self.share_states,
             producer_ids=producer_ids,
             quotas=self.quotas,
             telemetry=self.telemetry,
@@ -198,6 +211,49 @@ class BrokerRooms:
 
         self.live_settings.subscribe(self._apply_settings)
 
+    def _open_share_state(
+        self,
+        settings: NodeSettings,
+        cache: MetadataCache,
+        clock: SystemClock,
+        tls: Renewed[NodeTls],
+    ) -> None:
+        """The share coordinator and the writer of dead letters, with their links."""
+        node_id, cluster_id = settings.node_id, settings.cluster_id
+        self._state_links, self._letter_links = (
+            Links(method, node_id, cluster_id, cache, lambda: tls.current().dialling)
+            for method in ("ShareStates", "DeadLetters")
+        )
+        self.share_coordinator: ShareCoordinator = ShareCoordinator(
+            self.replicas,
+            cache,
+            self.client,
+            settings.share_state,
+            clock,
+            replication_factor=settings.groups.offsets_topic_replication_factor,
+        )
+        self.share_states: ShareStateClient = ShareStateClient(
+            node_id, self.share_coordinator, self._state_links, clock
+        )
+        self.dead_letters: DeadLetterWriter = DeadLetterWriter(
+            node_id,
+            self.replicas,
+            cache,
+            self.client,
+            self._letter_links,
+            settings.dead_letters,
+            clock,
+        )
+        self.link_services = (
+            LinkService("ShareStates", node_id, cluster_id, self.share_coordinator.serve),
+            LinkService("DeadLetters", node_id, cluster_id, self.dead_letters.serve),
+        )
+
+    def close_share_state(self) -> None:
+        """Cancel the writes of share state and dead letters, and close their links."""
+        for part in (self.share_states, self.dead_letters, self._state_links, self._letter_links):
+            part.close()
+
     def _apply_settings(self, settings: NodeSettings) -> None:
         """What was changed at run time and is not a default of topics."""
         self.replicas.set_throttled_rates(
@@ -205,6 +261,7 @@ class BrokerRooms:
             rate_in=settings.replication.throttled_rate_in,
         )
         self.replicas.set_log_dirs_rate(settings.replication.log_dirs_rate)
+        self.dead_letters.settings = settings.dead_letters
         self.services.admissions.verifies = settings.transactions.verifies_partitions
         self._logs.housekeeping.producer_expiration_ms = settings.storage.producer_expiration_ms
 

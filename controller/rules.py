@@ -28,7 +28,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from controller.state import BROKER, GROUP, TOPIC, ClusterState
+from controller.state import BROKER, GROUP, INTERNAL_TOPICS, SHARE_STATE_TOPIC, TOPIC, ClusterState
 from ottla.core.broker_configs import DEFAULT_ONLY_BROKER_CONFIGS
 from ottla.core.config_spec import split_list
 from ottla.core.group_configs import GROUP_CONFIGS, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS
@@ -55,7 +55,13 @@ _SETTINGS_SINCE_26: Final[Mapping[str, frozenset[str]]] = {
         }
     ),
     BROKER: frozenset(
-        {"log.local.retention.bytes", "log.local.retention.ms", *DEFAULT_ONLY_BROKER_CONFIGS}
+        {
+            "errors.deadletterqueue.auto.create.topics.enable",
+            "errors.deadletterqueue.topic.name.prefix",
+            "log.local.retention.bytes",
+            "log.local.retention.ms",
+            *DEFAULT_ONLY_BROKER_CONFIGS,
+        }
     ),
     GROUP: frozenset(GROUP_CONFIGS) - {SESSION_TIMEOUT_MS, HEARTBEAT_INTERVAL_MS},
 }
@@ -65,6 +71,11 @@ _POLICIES: Final = frozenset({"cleanup.policy", "log.cleanup.policy"})
 def rules_of(state: ClusterState) -> int:
     """The finalized level, which determines how commands are decided."""
     return state.features.get(RULES_FEATURE, LEVEL_FIRST)
+
+
+def is_internal_topic(state: ClusterState, name: str) -> bool:
+    """Whether a new topic of this name belongs to a coordinator."""
+    return name in INTERNAL_TOPICS and (name != SHARE_STATE_TOPIC or rules_of(state) >= 26)
 
 
 def access_fault(state: ClusterState) -> str | None:

@@ -39,7 +39,8 @@ PARTITIONS_PER_RECORD: Final = 1000
 REPLICAS_PER_RECORD: Final = 30_000
 """Total for all partitions of a record, unless a single partition has more. A record then has at
 most 3 MB."""
-INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state"})
+SHARE_STATE_TOPIC: Final = "__share_group_state"
+INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", SHARE_STATE_TOPIC})
 
 
 QuotaEntity: TypeAlias = tuple[tuple[str, str | None], ...]

@@ -9,9 +9,8 @@ from typing import Final
 from controller.decision import Decision, shown_ids
 from controller.generated import metadata_pb2 as pb
 from controller.placement import UsableBroker, place_replicas
-from controller.rules import newer_settings_fault
+from controller.rules import is_internal_topic, newer_settings_fault
 from controller.state import (
-    INTERNAL_TOPICS,
     TOPIC,
     ClusterState,
     ConfigsChanged,
@@ -91,7 +90,7 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
 def _records_of_new_topic(
     state: ClusterState, wanted: pb.NewTopic, layout: _Layout
 ) -> Iterable[Record]:
-    yield TopicCreated(wanted.name, wanted.topic_id, wanted.name in INTERNAL_TOPICS)
+    yield TopicCreated(wanted.name, wanted.topic_id, is_internal_topic(state, wanted.name))
     if wanted.configs:
         yield ConfigsChanged(TOPIC, wanted.name, dict(wanted.configs))
     yield from _records_of_new_partitions(state, wanted.topic_id, 0, layout.replicas)

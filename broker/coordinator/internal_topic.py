@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
 from broker.control.requests import NewTopic, TopicResult
@@ -50,6 +50,7 @@ class InternalTopic:
         "_replication_factor",
         "_replication_setting",
         "_running",
+        "_settings",
         "name",
     )
 
@@ -63,8 +64,10 @@ class InternalTopic:
         *,
         replication_setting: str = "offsets.topic.replication.factor",
         min_isr: int = MIN_ISR,
+        settings: Mapping[str, str] | None = None,
     ) -> None:
-        """`min_isr`: see `settings_of`."""
+        """`min_isr`: see `settings_of`. `settings` replace those that it returns."""
+        self._settings = settings or {}
         self._min_isr = min_isr
         self._replication_setting = replication_setting
         self.name = name
@@ -118,7 +121,7 @@ class InternalTopic:
             self._partition_count,
             self._replication_factor,
             None,
-            settings_of(self.name, self._replication_factor, self._min_isr),
+            {**settings_of(self.name, self._replication_factor, self._min_isr), **self._settings},
         )
         try:
             async with asyncio.timeout(2 * CREATE_TIMEOUT_MS / 1000):

@@ -16,6 +16,9 @@ unclean leader, and has its own minimum of in-sync replicas (transaction.state.l
 two replicas, the cluster's minimum applies instead, because a minimum of 2 would stop all
 transactions while one broker is down. `__consumer_offsets` follows the cluster in both, as in
 Kafka.
+
+`__share_group_state` has its own minimum in the same way. Its coordinator deletes outdated records
+itself, so neither compaction nor retention may remove any.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
-from controller.state import TOPIC, ClusterState
+from controller.state import SHARE_STATE_TOPIC, TOPIC, ClusterState
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ProtocolError
 
@@ -38,10 +41,15 @@ MIN_ISR: Final = 2
 LOOK_SECONDS: Final = 1.0
 CHANGE_TIMEOUT_MS: Final = 5_000
 
-_OF_BOTH: Final = {
+_OF_ALL: Final = {
     "cleanup.policy": "compact",
     "segment.bytes": "104857600",
     "max.message.bytes": "16777216",
+    "compression.type": "producer",
+}
+_OWN: Final = {
+    TRANSACTIONS: {"compression.type": "uncompressed", "unclean.leader.election.enable": "false"},
+    SHARE_STATE_TOPIC: {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"},
 }
 
 
@@ -68,16 +76,10 @@ class Settings(Protocol):
 def settings_of(name: str, replica_count: int, min_isr: int = MIN_ISR) -> Mapping[str, str]:
     """Return the settings of the coordinators' topic `name`.
 
-    `min_isr` is the minimum of in-sync replicas of `__transaction_state`.
+    `min_isr` is the minimum of in-sync replicas of `__transaction_state` or `__share_group_state`.
     """
-    if name != TRANSACTIONS:
-        return {**_OF_BOTH, "compression.type": "producer"}
-    settings = {
-        **_OF_BOTH,
-        "compression.type": "uncompressed",
-        "unclean.leader.election.enable": "false",
-    }
-    if replica_count != 2:
+    settings = {**_OF_ALL, **_OWN.get(name, {})}
+    if name in _OWN and replica_count != 2:
         settings["min.insync.replicas"] = str(min_isr)
     return settings
 
@@ -86,17 +88,23 @@ class TopicSettings:
     """Adds missing settings to the topics whose partition 0 is led by broker `node_id`."""
 
     def __init__(
-        self, node_id: int, metadata: MetadataSource, settings: Settings, min_isr: int = MIN_ISR
+        self,
+        node_id: int,
+        metadata: MetadataSource,
+        settings: Settings,
+        min_isr: int = MIN_ISR,
+        share_min_isr: int = MIN_ISR,
     ) -> None:
         self._node_id = node_id
         self._metadata = metadata
         self._settings = settings
         self._min_isr = min_isr
+        self._share_min_isr = share_min_isr
 
     async def run(self) -> None:
-        """Check both topics every `LOOK_SECONDS` until cancelled."""
+        """Check the topics every `LOOK_SECONDS` until cancelled."""
         while True:
-            for name in (TRANSACTIONS, OFFSETS):
+            for name in (TRANSACTIONS, OFFSETS, SHARE_STATE_TOPIC):
                 await self.complete(name)
             await asyncio.sleep(LOOK_SECONDS)
 
@@ -118,6 +126,9 @@ class TopicSettings:
         topic = state.topic_named(name)
         if topic is None or not topic.partitions or topic.partitions[0].leader_id != self._node_id:
             return {}
+        if name == SHARE_STATE_TOPIC and not topic.internal:
+            return {}
+        min_isr = self._share_min_isr if name == SHARE_STATE_TOPIC else self._min_isr
         own = state.configs.get((TOPIC, name), {})
-        wanted = settings_of(name, len(topic.partitions[0].replicas), self._min_isr)
+        wanted = settings_of(name, len(topic.partitions[0].replicas), min_isr)
         return {key: value for key, value in wanted.items() if key not in own}

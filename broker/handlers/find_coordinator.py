@@ -2,10 +2,10 @@
 
 1   key types: groups, transactions
 4   many keys at once (KIP-699)
-6   the key type of share groups, which is not supported
+6   the key type of share partitions (KIP-932)
 
-The first permitted request for a group creates __consumer_offsets, and the first one for a
-transactional id creates __transaction_state. The coordinator is the leader of the partition to
+The first permitted request for a key type creates its topic: __consumer_offsets,
+__transaction_state or __share_group_state. The coordinator is the leader of the partition to
 which the key belongs. The response has its address on the listener that received the request.
 """
 
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.discovery.endpoints import live_endpoint
 from broker.handlers.spec import Answer, HandlerSpec, RequestContext
-from broker.security.access import Access, Operation, ResourceType
+from broker.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.security.permission import Permission
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -28,10 +28,12 @@ from ottla.protocol.messages.find_coordinator_response import (
 if TYPE_CHECKING:
     from broker.groups.group_coordinator import GroupCoordinator
     from broker.handlers.services import BrokerServices
+    from broker.share_state.share_coordinator import ShareCoordinator
     from broker.transactions.transaction_coordinator import TransactionCoordinator
 
 _GROUP: Final = 0
 _TRANSACTION: Final = 1
+_SHARE: Final = 2
 _DESCRIBE_GROUP: Final = Access(
     Operation.DESCRIBE, ResourceType.GROUP, by_handler=True, note="Coordinators of groups."
 )
@@ -41,17 +43,29 @@ _DESCRIBE_TRANSACTION: Final = Access(
     by_handler=True,
     note="Coordinators of transactions.",
 )
+_CLUSTER_ACTION: Final = Access(
+    Operation.CLUSTER_ACTION,
+    ResourceType.CLUSTER,
+    by_handler=True,
+    note="Coordinators of share partitions.",
+)
+_ACCESS: Final = {
+    _GROUP: _DESCRIBE_GROUP,
+    _TRANSACTION: _DESCRIBE_TRANSACTION,
+    _SHARE: _CLUSTER_ACTION,
+}
 
 
 def handle(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
 ) -> Answer:
-    coordinator = _coordinator_of(services, request.key_type)
+    coordinator = _coordinator_of(services, request.key_type, context.api_version)
     if (
         coordinator is not None
         and coordinator.topic.metadata is None
         and any(
-            map(_permission(services, context, request).covers, _keys(request, context.api_version))
+            _permission(services, context, request).covers(_resource(request, key))
+            for key in _keys(request, context.api_version)
         )
     ):
         return _create_and_find(services, context, request, coordinator)
@@ -59,10 +73,12 @@ def handle(
 
 
 def _coordinator_of(
-    services: BrokerServices, key_type: int
-) -> GroupCoordinator | TransactionCoordinator | None:
+    services: BrokerServices, key_type: int, version: int
+) -> GroupCoordinator | TransactionCoordinator | ShareCoordinator | None:
     if key_type == _GROUP:
         return services.groups
+    if key_type == _SHARE and version >= 6:
+        return services.share_coordinator
     return services.transactions if key_type == _TRANSACTION else None
 
 
@@ -70,7 +86,7 @@ async def _create_and_find(
     services: BrokerServices,
     context: RequestContext,
     request: FindCoordinatorRequest,
-    coordinator: GroupCoordinator | TransactionCoordinator,
+    coordinator: GroupCoordinator | TransactionCoordinator | ShareCoordinator,
 ) -> Answer:
     try:
         await coordinator.topic.ensure()
@@ -94,19 +110,22 @@ def _find(
 def _permission(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
 ) -> Permission:
-    access = _DESCRIBE_GROUP if request.key_type == _GROUP else _DESCRIBE_TRANSACTION
-    return Permission(services.authorizer, context.session, access)
+    return Permission(services.authorizer, context.session, _ACCESS[request.key_type])
+
+
+def _resource(request: FindCoordinatorRequest, key: str) -> str:
+    return CLUSTER_NAME if request.key_type == _SHARE else key
 
 
 def _coordinator(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest, key: str
 ) -> Coordinator:
-    coordinator = _coordinator_of(services, request.key_type)
+    coordinator = _coordinator_of(services, request.key_type, context.api_version)
     if coordinator is None:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, f"coordinator key type {request.key_type} is not supported"
         )
-    _permission(services, context, request).check(key)
+    _permission(services, context, request).check(_resource(request, key))
     partition = coordinator.partition_of(key)
     if partition is None or partition.leader_id is None:
         raise ProtocolError(
@@ -157,5 +176,5 @@ HANDLER = HandlerSpec(
     6,
     handle,
     fail,
-    access=(_DESCRIBE_GROUP, _DESCRIBE_TRANSACTION),
+    access=tuple(_ACCESS.values()),
 )

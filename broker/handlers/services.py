@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from broker.replication.manager import ReplicaManager
     from broker.replication.remote_ends import RemoteEnds
     from broker.security.delegation_tokens import DelegationTokens
+    from broker.share_state.seams import ShareStates
+    from broker.share_state.share_coordinator import ShareCoordinator
     from broker.telemetry.receiver import TelemetryReceiver
     from broker.transactions.admission import Admissions
     from broker.transactions.marker_writer import MarkerWriter
@@ -67,6 +69,8 @@ class BrokerServices:
     transaction_gate: TransactionGate
     markers: MarkerWriter
     admissions: Admissions
+    share_coordinator: ShareCoordinator
+    share_states: ShareStates
     fetch_sessions: FetchSessionCache = field(
         default_factory=lambda: FetchSessionCache(random.SystemRandom())
     )

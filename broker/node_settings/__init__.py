@@ -28,6 +28,8 @@ from broker.settings.addresses import AddressSettings
 from broker.settings.identity import IdentitySettings
 from broker.settings.loading import with_values
 from broker.settings.process_log import ProcessLogSettings
+from broker.share_state.settings import ShareStateSettings
+from broker.shares.dead_letters.settings import DeadLetterSettings
 from broker.telemetry.settings import TelemetrySettings
 from broker.transactions.settings import TransactionSettings
 from controller.settings import ControllerSettings
@@ -49,6 +51,8 @@ class NodeSettings:
     replication: ReplicationSettings
     control: ControlSettings
     groups: GroupSettings
+    share_state: ShareStateSettings
+    dead_letters: DeadLetterSettings
     transactions: TransactionSettings
     network: NetworkLimits
     access: AccessSettings

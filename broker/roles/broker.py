@@ -75,6 +75,9 @@ class BrokerRole:
         rooms.replicas.add_to_server(internal)
         rooms.transaction_service.add_to_server(internal.registry)
         rooms.high_watermarks.add_to_server(internal.registry)
+        for service in rooms.link_services:
+            service.add_to_server(internal)
+        undo.callback(rooms.close_share_state)
         undo.push_async_callback(rooms.channels.close)
         undo.callback(rooms.channel.close)
         self._parts.readiness.add(
@@ -107,6 +110,7 @@ class BrokerRole:
         self._parts.start(group, broker.replicas.run())
         self._parts.start(group, broker.groups.run())
         self._parts.start(group, broker.transactions.run())
+        self._parts.start(group, broker.share_coordinator.run())
         self._parts.start(group, broker.topic_settings.run())
         self._parts.start(group, broker.remote_ends.run())
         if broker.audit is not None:

@@ -24,6 +24,7 @@ from tests.support.node_calls import CONTROL, INTRUDER_TOPIC, RAFT, calls_as, pa
 from tests.support.shell import OTTLA
 
 NODES = ("node-1", "node-2", "node-3")
+LINKS = "/ottla.links.v1.Links/"
 REPLICATION = "/ottla.replication.v1.Replication/Stream"
 
 
@@ -115,6 +116,7 @@ def test_a_node_cannot_act_as_another(cluster: Cluster, certificates: Path) -> N
     before = topics_and_brokers(cluster)
     found = call_all(cluster, certificates, f"node-{impostor}", broker_id=victim)
     assert found[REPLICATION] == found[RAFT] == {"PERMISSION_DENIED"}
+    assert found[LINKS + "ShareStates"] == found[LINKS + "DeadLetters"] == {"PERMISSION_DENIED"}
     assert codes(found["register_broker"]) == {ErrorCode.INVALID_REGISTRATION}
     assert codes(found[CONTROL + "Session"]) == {ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
     assert topics_and_brokers(cluster)[1] == before[1]

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from broker.generated import high_watermarks_pb2, transactions_pb2
+from broker.generated import high_watermarks_pb2, links_pb2, transactions_pb2
 from broker.generated.replication_pb2 import STREAM_KIND_IN_SYNC, StreamHello
 from broker.replication.transport import PATH, PROTOCOL_VERSION
 from controller.generated import control_pb2, metadata_pb2, raft_pb2
@@ -92,11 +92,16 @@ def calls_as(
         credit_bytes=1 << 20,
         partition_credit_bytes=1 << 20,
     )
+    link = links_pb2.Call(
+        hello=links_pb2.Hello(cluster_id=cluster_id, sender_id=broker_id, receiver_id=node_id)
+    )
     calls = [
         Call(internal, PATH, follow, {}),
         Call(internal, "/ottla.transactions.v1.Transactions/WriteMarkers", markers, {}),
         Call(internal, "/ottla.transactions.v1.Transactions/Admit", admit, {}),
         Call(internal, "/ottla.high_watermarks.v1.HighWatermarks/Tell", tell, {}),
+        Call(internal, "/ottla.links.v1.Links/ShareStates", link, {}),
+        Call(internal, "/ottla.links.v1.Links/DeadLetters", link, {}),
     ]
     if raft is None:
         return calls
@@ -137,7 +142,7 @@ def calls_as(
 
 def paths_offered() -> set[str]:
     """Every method of every service in proto/, and the replication stream, which has none there."""
-    files: Iterable[Any] = (control_pb2, raft_pb2, transactions_pb2, high_watermarks_pb2)
+    files: Iterable[Any] = (control_pb2, raft_pb2, transactions_pb2, high_watermarks_pb2, links_pb2)
     return {PATH} | {
         f"/{service.full_name}/{method.name}"
         for file in files

@@ -201,6 +201,12 @@ CASES: Final = (
         {"key_type": 1, "coordinator_keys": [TRANSACTION]},
         (transaction(Op.DESCRIBE),),
     ),
+    Case(
+        ApiKey.FIND_COORDINATOR,
+        6,
+        {"key_type": 2, "coordinator_keys": [f"{GROUP}:AAECAwQFBgcICQoLDA0ODw:0"]},
+        (cluster(Op.CLUSTER_ACTION),),
+    ),
     Case(ApiKey.JOIN_GROUP, 9, {"group_id": GROUP}, (group(Op.READ),)),
     Case(ApiKey.HEARTBEAT, 4, {"group_id": GROUP}, (group(Op.READ),)),
     Case(

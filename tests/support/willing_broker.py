@@ -108,6 +108,9 @@ def make_willing(world: World) -> list[str]:
     services: Any = world.services
     services.groups = _groups(changed, topic_id)
     services.transactions = _transactions(changed)
+    services.share_coordinator = SimpleNamespace(
+        topic=services.groups.topic, partition_of=services.groups.partition_of
+    )
     services.admissions = SimpleNamespace(
         append=lambda partition, batch, *_: partition.append(batch, acks=-1), verifies=True
     )

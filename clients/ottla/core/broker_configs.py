@@ -74,6 +74,19 @@ TRANSACTION_PARTITION_VERIFICATION: Final = boolean_config(
     "Ask the coordinator before a transaction's first batch is appended (KIP-890).",
     default="true",
 )
+DEAD_LETTER_AUTO_CREATE: Final = boolean_config(
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "Create the dead letter topic of a share group if it does not exist.",
+)
+DEAD_LETTER_TOPIC_PREFIX: Final = ConfigSpec(
+    "errors.deadletterqueue.topic.name.prefix",
+    ConfigType.STRING,
+    "dlq.",
+    "How the names of dead letter topics must begin. An empty prefix allows all names.",
+    broker_setting=None,
+    allowed="any text",
+    find_fault=lambda value: None,
+)
 
 TOPIC_DEFAULTS: Final[Mapping[str, ConfigSpec]] = {
     config.broker_setting: dataclasses.replace(config, name=config.broker_setting)
@@ -92,6 +105,8 @@ _OWN: Final = (
     LOG_CLEANER_DEDUPE_BUFFER_SIZE,
     PRODUCER_ID_EXPIRATION_MS,
     TRANSACTION_PARTITION_VERIFICATION,
+    DEAD_LETTER_AUTO_CREATE,
+    DEAD_LETTER_TOPIC_PREFIX,
 )
 
 DYNAMIC_BROKER_CONFIGS: Final[Mapping[str, ConfigSpec]] = {

@@ -293,6 +293,8 @@ class World:
             transactions=cast(Any, None),
             transaction_gate=cast(Any, None),
             markers=cast(Any, None),
+            share_coordinator=cast(Any, None),
+            share_states=cast(Any, None),
             admissions=cast(Any, None),
             fetch_sessions=FetchSessionCache(random.Random(1), sessions_max=10),
         )

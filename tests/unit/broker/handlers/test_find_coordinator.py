@@ -88,7 +88,8 @@ async def test_too_few_brokers_for_the_topic_is_told_in_a_sentence() -> None:
 @in_loop
 async def test_other_kinds_are_refused() -> None:
     cluster = GroupCluster()
-    assert (await find(cluster, 6, key_type=2))[0] == ErrorCode.INVALID_REQUEST
+    assert (await find(cluster, 6, key_type=3))[0] == ErrorCode.INVALID_REQUEST
+    assert (await find(cluster, 5, key_type=2))[0] == ErrorCode.INVALID_REQUEST
     assert cluster.creations == 0
 
 

@@ -1,0 +1,49 @@
+"""`ShareStates` with the real machine, and a list in place of its log."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from broker.coordinator.machine import Moment, Turn
+from broker.share_state.machine import ShareStateMachine
+from broker.share_state.operations import Operation, Outcome, Submitter, settle
+from broker.share_state.records import Record
+from broker.share_state.seams import ShareKey
+
+
+class MemoryShareStates(Submitter):
+    """Its futures are done at once."""
+
+    def __init__(self, updates_per_snapshot: int = 500) -> None:
+        self._updates_per_snapshot = updates_per_snapshot
+        self.log: list[tuple[bytes, bytes | None]] = []
+        self.reload()
+
+    def submit(self, operation: Operation) -> asyncio.Future[Any]:
+        future = asyncio.get_running_loop().create_future()
+        settle(future, self.execute(operation)[0])
+        return future
+
+    def execute(self, *operations: Operation) -> list[Outcome]:
+        turn: Turn[Record] = Turn(Moment(0, 0))
+        outcomes = self.machine.execute(operations, turn)
+        self._append(turn)
+        return outcomes
+
+    def rewrite(self, keys: list[ShareKey]) -> None:
+        turn: Turn[Record] = Turn(Moment(0, 0))
+        self.machine.rewrite(keys, turn)
+        self._append(turn)
+
+    def reload(self) -> None:
+        self.machine = ShareStateMachine(self._updates_per_snapshot, lambda key: True)
+        for key, value in self.log:
+            record = self.machine.decode(key, value)
+            assert record is not None
+            self.machine.replay(record)
+
+    def _append(self, turn: Turn[Record]) -> None:
+        for record in turn.records:
+            self.log.append(self.machine.encode(record))
+            self.machine.replay(record)
