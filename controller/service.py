@@ -162,6 +162,11 @@ class ControllerService(control_pb2_grpc.ControlServicer):
     ) -> pb.ChangeVotersResponse:
         return await self._voters.remove(request)
 
+    async def UnregisterController(  # noqa: N802
+        self, request: pb.UnregisterControllerRequest, context: object
+    ) -> pb.ChangeVotersResponse:
+        return await self._voters.unregister(request)
+
     # ---- Execute
 
     async def Execute(  # noqa: N802

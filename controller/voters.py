@@ -1,7 +1,13 @@
-"""Serves the requests of brokers that describe or change the voters of the quorum."""
+"""Serves the requests of brokers that describe or change the voters of the quorum.
+
+Kafka retires a controller in two steps: it removes the voter, and then its registration. Here the
+set of voters is the only stored record of a controller, so the first step does all the work. The
+active controller remembers the voters that it removed, and confirms the second step once for each.
+"""
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Mapping
 from typing import Final
 
@@ -18,6 +24,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
 
 TIMEOUT_MS_MAX: Final = 120_000
+REMOVED_VOTERS_MAX: Final = 64
 
 
 class VoterCalls:
@@ -37,6 +44,7 @@ class VoterCalls:
         self._office = office
         self._image = image
         self._sessions = sessions
+        self._removed: deque[int] = deque(maxlen=REMOVED_VOTERS_MAX)
 
     def controllers(self) -> list[str]:
         """host:port of the voters' internal listeners, for voters that were added with this
@@ -74,6 +82,30 @@ class VoterCalls:
             )
         except (ProtocolError, NotLeader, ProposalLost) as error:
             return self._refused(error)
+        if request.node_id not in self._removed:
+            self._removed.append(request.node_id)
+        return pb.ChangeVotersResponse()
+
+    async def unregister(self, request: pb.UnregisterControllerRequest) -> pb.ChangeVotersResponse:
+        """Forget a removed voter. Like Kafka's request, this never changes the set of voters."""
+        node_id = request.node_id
+        try:
+            admin = self._check_caller(request.cluster_id)
+            found = await admin.describe(bounded_timeout(request.timeout_ms))
+            if node_id in found.voter_set:
+                raise ProtocolError(
+                    ErrorCode.INVALID_REQUEST,
+                    f"controller {node_id} is a voter: remove it from the quorum with "
+                    f"'ottla quorum remove-voter {node_id}'",
+                )
+            if node_id not in self._removed:
+                raise ProtocolError(
+                    ErrorCode.CONTROLLER_ID_NOT_REGISTERED,
+                    f"the cluster has no record of a controller {node_id}",
+                )
+        except (ProtocolError, TimeoutError) as error:
+            return self._refused(error)
+        self._removed.remove(node_id)
         return pb.ChangeVotersResponse()
 
     def _check_caller(self, cluster_id: str) -> QuorumAdmin:

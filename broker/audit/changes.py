@@ -139,6 +139,7 @@ CHANGES: Final[Mapping[ApiKey, Change]] = {
     ApiKey.UPDATE_FEATURES: Change(
         "FEATURE", ("feature_updates",), "results", lambda part: part.feature
     ),
+    ApiKey.UNREGISTER_CONTROLLER: Change("CONTROLLER", name=lambda part: part.controller_id),
     ApiKey.ADD_RAFT_VOTER: Change("CONTROLLER", name=lambda part: part.voter_id),
     ApiKey.REMOVE_RAFT_VOTER: Change("CONTROLLER", name=lambda part: part.voter_id),
 }
@@ -147,8 +148,8 @@ _LEFT_OUT: Final = frozenset(
     {
         *("name", "topic", "topic_name", "group_id", "user", "resource_name", "resource_type"),
         *("resource_name_filter", "resource_type_filter", "entity", "feature", "path", "token_id"),
-        *("broker_id", "voter_id", "timeout_ms", "throttle_time_ms", "validate_only"),
-        *("error_code", "error_message"),
+        *("broker_id", "voter_id", "controller_id", "timeout_ms", "throttle_time_ms"),
+        *("validate_only", "error_code", "error_message"),
     }
 )
 """Fields that other keys of the line show, or that change nothing."""

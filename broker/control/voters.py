@@ -89,6 +89,23 @@ class VoterAdmin:
             return
         _check(answer.error_code, answer.message)
 
+    async def unregister(self, node_id: int, timeout_ms: int) -> None:
+        """Forget a removed voter. Needs level 26 of metadata.version.
+
+        ProtocolError CONTROLLER_ID_NOT_REGISTERED, INVALID_REQUEST, REQUEST_TIMED_OUT.
+        """
+
+        async def ask(controller: ActiveController, left_ms: int) -> pb.ChangeVotersResponse:
+            request = pb.UnregisterControllerRequest(
+                cluster_id=self._cluster_id, timeout_ms=left_ms, node_id=node_id
+            )
+            return await controller.stub.UnregisterController(request, timeout=_seconds(left_ms))
+
+        answer, repeated = await self._ask(ask, timeout_ms)
+        if repeated and answer.error_code == ErrorCode.CONTROLLER_ID_NOT_REGISTERED:
+            return
+        _check(answer.error_code, answer.message)
+
     async def _ask(
         self, ask: Callable[[ActiveController, int], Awaitable[Response]], timeout_ms: int
     ) -> tuple[Response, bool]:

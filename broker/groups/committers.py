@@ -8,8 +8,8 @@
                                                       it has had the partitions since (KIP-1251)
 
 In a transaction, the producer need not be a member. Its producer epoch fences it, and so do the
-generation and member id if the request contains them (KIP-447). Of these errors, transactional
-clients know only UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID and ILLEGAL_GENERATION.
+generation and member id if the request contains them (KIP-447). Of these errors, clients with
+TxnOffsetCommit below 6 know only UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID and ILLEGAL_GENERATION.
 """
 
 from __future__ import annotations
@@ -37,6 +37,6 @@ def check_committer(
         elif request.generation >= 0:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, "the group has no members")
     except ProtocolError as error:
-        if error.code in _UNKNOWN_TO_OLD_CLIENTS and (is_transactional or request.is_old):
+        if error.code in _UNKNOWN_TO_OLD_CLIENTS and request.is_old:
             raise ProtocolError(ErrorCode.ILLEGAL_GENERATION, error.message) from error
         raise

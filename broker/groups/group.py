@@ -115,7 +115,7 @@ class Group(ABC):
     def check_deletable(self) -> None:
         """Raise NON_EMPTY_GROUP if the group has members."""
         if self.members:
-            raise ProtocolError(ErrorCode.NON_EMPTY_GROUP)
+            raise ProtocolError(ErrorCode.NON_EMPTY_GROUP, "the group has members; stop them first")
 
     def describe(self) -> GroupDescription:
         """Return the group for DescribeGroups, which supports only classic groups.

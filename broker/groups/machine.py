@@ -279,7 +279,7 @@ class GroupMachine:
         """
         group = self._find(group_id)
         if group is None:
-            raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND)
+            raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, "the group does not exist")
         group.check_deletable()
         if group.has_outside_state:
             raise ProtocolError(

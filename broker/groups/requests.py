@@ -121,7 +121,8 @@ class CommitRequest:
     offsets: tuple[OffsetToCommit, ...]
     retention_ms: int | None = None
     is_old: bool = False
-    """Whether the client is too old for errors of the consumer protocol (OffsetCommit up to 8)."""
+    """Whether the client is too old for errors of the consumer protocol (OffsetCommit up to 8,
+    TxnOffsetCommit up to 5)."""
 
     @property
     def is_anonymous(self) -> bool:

@@ -91,6 +91,7 @@ _OTHERS: Final[tuple[Handler, ...]] = (
     RareHandler(ApiKey.DESCRIBE_QUORUM),
     RareHandler(ApiKey.ADD_RAFT_VOTER),
     RareHandler(ApiKey.REMOVE_RAFT_VOTER),
+    RareHandler(ApiKey.UNREGISTER_CONTROLLER),
     RareHandler(ApiKey.DESCRIBE_ACLS, "acls"),
     RareHandler(ApiKey.CREATE_ACLS, "acls"),
     RareHandler(ApiKey.DELETE_ACLS, "acls"),

@@ -1,7 +1,11 @@
-"""ApiVersions (key 18), versions 0–4: the APIs and features that this broker supports.
+"""ApiVersions (key 18), versions 0–5: the APIs and features that this broker supports.
 
     3   the client's name and version (KIP-511), features (KIP-584)
     4   also features with minimum version 0
+    5   the cluster and node that the client expects at this address (KIP-1242)
+
+A client that expects another cluster or node receives REBOOTSTRAP_REQUIRED. It then drops its
+metadata and starts again from its bootstrap addresses.
 
 The APIs of client telemetry (KIP-714) are reported only while a subscription requests metrics,
 since librdkafka logs a line on each connection that offers them. Kafka reports them only if it has
@@ -35,7 +39,7 @@ if TYPE_CHECKING:
     from broker.handlers.services import BrokerServices
 
 MIN_VERSION: Final = 0
-MAX_VERSION: Final = 4
+MAX_VERSION: Final = 5
 _TELEMETRY: Final = frozenset({ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY})
 _SUPPORTED: Final = (
     *(SupportedFeatureKey(name, one.level_min, one.level_max) for name, one in FEATURES.items()),
@@ -59,6 +63,9 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
             context.session.client_software = f"{name}/{version}"
             if not (_SOFTWARE.fullmatch(name) and _SOFTWARE.fullmatch(version)):
                 return ApiVersionsResponse(error_code=int(ErrorCode.INVALID_REQUEST))
+        code = _destination_code(services, request)
+        if code is not ErrorCode.NONE:
+            return ApiVersionsResponse(error_code=int(code))
         # Clients below version 4 fail on a supported feature whose range begins with 0.
         tells_from_zero = context.api_version >= 4
         changed = services.metadata.state.features
@@ -80,6 +87,16 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
     return HandlerSpec(
         ApiKey.API_VERSIONS, MIN_VERSION, MAX_VERSION, handle, refuse=refuse, access=()
     )
+
+
+def _destination_code(services: BrokerServices, request: ApiVersionsRequest) -> ErrorCode:
+    """A request names both the cluster and the node, or neither."""
+    if (request.cluster_id is None) != (request.node_id == -1):
+        return ErrorCode.INVALID_REQUEST
+    expected = request.cluster_id, request.node_id
+    if request.cluster_id is None or expected == (services.cluster_id, services.node_id):
+        return ErrorCode.NONE
+    return ErrorCode.REBOOTSTRAP_REQUIRED
 
 
 def refuse(body: memoryview, version: int) -> bytes:

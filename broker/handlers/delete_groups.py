@@ -1,6 +1,7 @@
-"""DeleteGroups (key 42), versions 0–2: delete groups without members, and their committed offsets.
+"""DeleteGroups (key 42), versions 0–3: delete groups without members, and their committed offsets.
 
-Each group has its own error, such as GROUP_ID_NOT_FOUND or NON_EMPTY_GROUP.
+Each group has its own error, such as GROUP_ID_NOT_FOUND or NON_EMPTY_GROUP. Version 3 adds a
+message to it.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ async def _answer(group_ids: list[str], futures: list[asyncio.Future[None]]) -> 
     outcomes = await asyncio.gather(*futures, return_exceptions=True)
     for group_id, outcome in zip(group_ids, outcomes, strict=True):
         if isinstance(outcome, ProtocolError):
-            results.append(DeletableGroupResult(group_id, int(outcome.code)))
+            results.append(DeletableGroupResult(group_id, int(outcome.code), outcome.message))
         elif isinstance(outcome, BaseException):
             raise outcome
         else:
@@ -47,10 +48,12 @@ def fail(
 ) -> DeleteGroupsResponse:
     """The same error for every group."""
     return DeleteGroupsResponse(
-        results=[DeletableGroupResult(group_id, int(code)) for group_id in request.groups_names]
+        results=[
+            DeletableGroupResult(group_id, int(code), message) for group_id in request.groups_names
+        ]
     )
 
 
 HANDLER = HandlerSpec(
-    ApiKey.DELETE_GROUPS, 0, 2, handle, fail, access=(Access(Operation.DELETE, ResourceType.GROUP),)
+    ApiKey.DELETE_GROUPS, 0, 3, handle, fail, access=(Access(Operation.DELETE, ResourceType.GROUP),)
 )

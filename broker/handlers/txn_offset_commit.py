@@ -1,10 +1,11 @@
-"""TxnOffsetCommit (key 28), versions 0–5: offsets that are committed with a transaction.
+"""TxnOffsetCommit (key 28), versions 0–6: offsets that are committed with a transaction.
 
 2   leader epochs (KIP-320)
 3   generation and member id fence a member that was replaced (KIP-447)
 5   this request adds the group's partition to the transaction (KIP-890)
+6   topics by id; GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH for ILLEGAL_GENERATION (KIP-1319)
 
-In older versions, AddOffsetsToTxn adds the partition, and this request verifies it (KIP-890).
+Below version 5, AddOffsetsToTxn adds the partition, and this request verifies it (KIP-890).
 Otherwise, an offset could stay pending for ever, because no marker would reach it.
 """
 
@@ -32,6 +33,7 @@ from ottla.protocol.messages.txn_offset_commit_response import (
 if TYPE_CHECKING:
     from broker.handlers.services import BrokerServices
 
+_BY_ID = 6
 _IMPLICIT = 5
 _ABORTABLE = 4
 
@@ -44,8 +46,12 @@ async def handle(
     offsets: list[OffsetToCommit] = []
     codes: list[ErrorCode | None] = []  # of each requested partition; None: to be committed
     state = services.metadata.state
+    by_id = version >= _BY_ID
     for asked in request.topics:
-        topic = state.topic_named(asked.name)
+        topic = state.topics.get(asked.topic_id) if by_id else state.topic_named(asked.name)
+        if topic is None and by_id:
+            codes += [ErrorCode.UNKNOWN_TOPIC_ID] * len(asked.partitions)
+            continue
         for partition in asked.partitions:
             index = partition.partition_index
             if topic is None or not 0 <= index < len(topic.partitions):
@@ -68,6 +74,7 @@ async def handle(
         instance_id=request.group_instance_id,
         generation=request.generation_id,
         offsets=tuple(offsets),
+        is_old=not by_id,
     )
     try:
         committed = await _commit(services, request, committing, version)
@@ -150,6 +157,7 @@ def _response(request: TxnOffsetCommitRequest, codes: list[ErrorCode]) -> TxnOff
                     TxnOffsetCommitResponsePartition(partition.partition_index, int(next(rest)))
                     for partition in asked.partitions
                 ],
+                asked.topic_id,
             )
             for asked in request.topics
         ]
@@ -166,7 +174,7 @@ def fail(
 HANDLER = HandlerSpec(
     ApiKey.TXN_OFFSET_COMMIT,
     0,
-    5,
+    6,
     handle,
     fail,
     access=(

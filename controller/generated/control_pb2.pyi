@@ -494,6 +494,31 @@ class RemoveVoterRequest(_message.Message):
 Global___RemoveVoterRequest: _TypeAlias = RemoveVoterRequest  # noqa: Y015
 
 @_typing.final
+class UnregisterControllerRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLUSTER_ID_FIELD_NUMBER: _builtins.int
+    TIMEOUT_MS_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    cluster_id: _builtins.str
+    timeout_ms: _builtins.int
+    node_id: _builtins.int
+    def __init__(
+        self,
+        *,
+        cluster_id: _builtins.str = ...,
+        timeout_ms: _builtins.int = ...,
+        node_id: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "node_id", b"node_id", "timeout_ms", b"timeout_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnregisterControllerRequest: _TypeAlias = UnregisterControllerRequest  # noqa: Y015
+
+@_typing.final
 class ChangeVotersResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -59,6 +59,11 @@ class ControlStub(object):
                 request_serializer=controller_dot_generated_dot_control__pb2.RemoveVoterRequest.SerializeToString,
                 response_deserializer=controller_dot_generated_dot_control__pb2.ChangeVotersResponse.FromString,
                 _registered_method=True)
+        self.UnregisterController = channel.unary_unary(
+                '/ottla.control.v1.Control/UnregisterController',
+                request_serializer=controller_dot_generated_dot_control__pb2.UnregisterControllerRequest.SerializeToString,
+                response_deserializer=controller_dot_generated_dot_control__pb2.ChangeVotersResponse.FromString,
+                _registered_method=True)
         self.Session = channel.stream_stream(
                 '/ottla.control.v1.Control/Session',
                 request_serializer=controller_dot_generated_dot_control__pb2.SessionRequest.SerializeToString,
@@ -102,6 +107,13 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UnregisterController(self, request, context):
+        """From level 26 of metadata.version on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Session(self, request_iterator, context):
         """A broker's session: heartbeats and applied offsets up, metadata down.
         """
@@ -135,6 +147,11 @@ def add_ControlServicer_to_server(servicer, server):
             'RemoveVoter': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveVoter,
                     request_deserializer=controller_dot_generated_dot_control__pb2.RemoveVoterRequest.FromString,
+                    response_serializer=controller_dot_generated_dot_control__pb2.ChangeVotersResponse.SerializeToString,
+            ),
+            'UnregisterController': grpc.unary_unary_rpc_method_handler(
+                    servicer.UnregisterController,
+                    request_deserializer=controller_dot_generated_dot_control__pb2.UnregisterControllerRequest.FromString,
                     response_serializer=controller_dot_generated_dot_control__pb2.ChangeVotersResponse.SerializeToString,
             ),
             'Session': grpc.stream_stream_rpc_method_handler(
@@ -277,6 +294,33 @@ class Control(object):
             target,
             '/ottla.control.v1.Control/RemoveVoter',
             controller_dot_generated_dot_control__pb2.RemoveVoterRequest.SerializeToString,
+            controller_dot_generated_dot_control__pb2.ChangeVotersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UnregisterController(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/ottla.control.v1.Control/UnregisterController',
+            controller_dot_generated_dot_control__pb2.UnregisterControllerRequest.SerializeToString,
             controller_dot_generated_dot_control__pb2.ChangeVotersResponse.FromString,
             options,
             channel_credentials,

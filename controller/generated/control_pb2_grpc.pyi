@@ -39,6 +39,8 @@ class ControlStub:
     """The voters of the controller quorum; the active controller answers."""
     AddVoter: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddVoterRequest, _control_pb2.ChangeVotersResponse]
     RemoveVoter: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveVoterRequest, _control_pb2.ChangeVotersResponse]
+    UnregisterController: _grpc.UnaryUnaryMultiCallable[_control_pb2.UnregisterControllerRequest, _control_pb2.ChangeVotersResponse]
+    """From level 26 of metadata.version on."""
     Session: _grpc.StreamStreamMultiCallable[_control_pb2.SessionRequest, _control_pb2.SessionResponse]
     """A broker's session: heartbeats and applied offsets up, metadata down."""
 
@@ -53,6 +55,8 @@ class ControlAsyncStub(ControlStub):
     """The voters of the controller quorum; the active controller answers."""
     AddVoter: _aio.UnaryUnaryMultiCallable[_control_pb2.AddVoterRequest, _control_pb2.ChangeVotersResponse]  # type: ignore[assignment]
     RemoveVoter: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveVoterRequest, _control_pb2.ChangeVotersResponse]  # type: ignore[assignment]
+    UnregisterController: _aio.UnaryUnaryMultiCallable[_control_pb2.UnregisterControllerRequest, _control_pb2.ChangeVotersResponse]  # type: ignore[assignment]
+    """From level 26 of metadata.version on."""
     Session: _aio.StreamStreamMultiCallable[_control_pb2.SessionRequest, _control_pb2.SessionResponse]  # type: ignore[assignment]
     """A broker's session: heartbeats and applied offsets up, metadata down."""
 
@@ -94,6 +98,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RemoveVoterRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.ChangeVotersResponse, _abc.Awaitable[_control_pb2.ChangeVotersResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def UnregisterController(
+        self,
+        request: _control_pb2.UnregisterControllerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.ChangeVotersResponse, _abc.Awaitable[_control_pb2.ChangeVotersResponse]]:
+        """From level 26 of metadata.version on."""
 
     @_abc_1.abstractmethod
     def Session(

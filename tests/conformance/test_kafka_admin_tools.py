@@ -19,7 +19,7 @@ from tests.support.apache_kafka import run_tool
 pytestmark = pytest.mark.apache_kafka
 
 CLIENT_METRICS = "org.apache.kafka.tools.ClientMetricsCommand"
-CONFIGS = "kafka.admin.ConfigCommand"
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 TOPICS = "org.apache.kafka.tools.TopicCommand"
 QUORUM = "org.apache.kafka.tools.MetadataQuorumCommand"
 FEATURES = "org.apache.kafka.tools.FeatureCommand"

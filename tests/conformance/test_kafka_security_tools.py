@@ -14,7 +14,7 @@ pytestmark = pytest.mark.apache_kafka
 
 ACLS = "org.apache.kafka.tools.AclCommand"
 TOKENS = "org.apache.kafka.tools.DelegationTokenCommand"
-CONFIGS = "kafka.admin.ConfigCommand"
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 TOPICS = "org.apache.kafka.tools.TopicCommand"
 ACL = ("--allow-principal", "User:anna", "--operation", "Read", "--topic", "orders")
 

@@ -1,7 +1,8 @@
 """Our codec against two others: kio (generated from Kafka 4.x) and kafka-python.
 
 For every message, in every version that the oracle has: it decodes what we encode to the same
-values, and we decode what it encodes from them to the same values.
+values, and we decode what it encodes from them to the same values. For what neither oracle has,
+see tests/conformance/test_kafka_apis.py.
 """
 
 from __future__ import annotations
@@ -68,31 +69,21 @@ def test_oracle_and_codec_understand_each_other(
         assert shown(schema, schema.root, message, version) == tree
 
 
-def test_every_message_has_an_oracle_or_is_a_record_of_an_internal_topic() -> None:
+def test_every_message_has_an_oracle_unless_it_is_a_record_or_too_new() -> None:
     checked = {name for _, name in _cases()}
-    assert SCHEMAS.keys() - checked == {
-        "OffsetCommitKey",
-        "OffsetCommitValue",
-        "GroupMetadataKey",
-        "GroupMetadataValue",
-        "ConsumerGroupMetadataKey",
-        "ConsumerGroupMetadataValue",
-        "ConsumerGroupMemberMetadataKey",
-        "ConsumerGroupMemberMetadataValue",
-        "ConsumerGroupTargetAssignmentMetadataKey",
-        "ConsumerGroupTargetAssignmentMetadataValue",
-        "ConsumerGroupTargetAssignmentMemberKey",
-        "ConsumerGroupTargetAssignmentMemberValue",
-        "ConsumerGroupCurrentMemberAssignmentKey",
-        "ConsumerGroupCurrentMemberAssignmentValue",
-        "ConsumerGroupRegularExpressionKey",
-        "ConsumerGroupRegularExpressionValue",
-        "TransactionLogKey",
-        "TransactionLogValue",
+    assert {SCHEMAS[name].source for name in SCHEMAS.keys() - checked} == {
+        "consumer_offsets.schema",
+        "consumer_offsets_share.schema",
+        "consumer_offsets_streams.schema",
+        "share_group_state.schema",
+        "transaction_state.schema",
+        # New in Kafka 4.4.
+        "streams_group_topology_description_update.schema",
+        "unregister_controller.schema",
     }
 
 
-def test_kio_knows_every_version_that_kafka_4_has() -> None:
+def test_kio_knows_every_version_that_kafka_4_3_has() -> None:
     kio = ORACLES["kio"]
     unknown = {
         (schema.name, version)
@@ -108,4 +99,12 @@ def test_kio_knows_every_version_that_kafka_4_has() -> None:
         ("ListOffsetsRequest", 0),
         *(("OffsetCommitRequest", version) for version in range(2)),
         ("OffsetFetchRequest", 0),
+        # New in Kafka 4.4.
+        ("ApiVersionsRequest", 5),
+        ("DeleteGroupsRequest", 3),
+        ("StreamsGroupDescribeRequest", 1),
+        ("StreamsGroupHeartbeatRequest", 1),
+        ("StreamsGroupTopologyDescriptionUpdateRequest", 0),
+        ("TxnOffsetCommitRequest", 6),
+        ("UnregisterControllerRequest", 0),
     }

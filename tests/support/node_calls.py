@@ -119,6 +119,9 @@ def calls_as(
         "RemoveVoter": control_pb2.RemoveVoterRequest(
             cluster_id=cluster_id, timeout_ms=1_000, node_id=99
         ),
+        "UnregisterController": control_pb2.UnregisterControllerRequest(
+            cluster_id=cluster_id, timeout_ms=1_000, node_id=99
+        ),
         "Session": control_pb2.SessionRequest(cluster_id=cluster_id, broker_id=broker_id),
     }
     calls += [Call(internal, CONTROL + name, request, {}) for name, request in control.items()]

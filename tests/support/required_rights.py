@@ -1,4 +1,4 @@
-"""A request for each right that Apache Kafka 4.3 requires, from its KafkaApis and ControllerApis.
+"""A request for each right that Apache Kafka 4.4 requires, from its KafkaApis and ControllerApis.
 
 A request needs all of its rights. Several rights in one line replace each other.
 """
@@ -408,6 +408,7 @@ CASES: Final = (
         {"topics": [{"name": TOPIC, "partition_indexes": [0]}]},
         (topic(Op.READ),),
     ),
+    Case(ApiKey.UNREGISTER_CONTROLLER, 0, {"controller_id": 3}, (cluster(Op.ALTER),)),
     Case(ApiKey.UNREGISTER_BROKER, 0, {"broker_id": 3}, (cluster(Op.ALTER),)),
     Case(
         ApiKey.DESCRIBE_TRANSACTIONS,

@@ -99,6 +99,7 @@ def make_willing(world: World) -> list[str]:
         disk_space=lambda directory: (2, 1),
     )
     world.__dict__["maybe_partition"] = lambda name, index: world.partitions.get((name, index))
+    world.state.features["metadata.version"] = 26
     credential = SimpleNamespace(iterations=4096)
     scram_credentials = {("alice", ScramMechanism.SCRAM_SHA_256): credential}
     token = DelegationToken(TOKEN, OWNER, OWNER, (), 1, 2, 3)
@@ -263,7 +264,7 @@ def _controller(changed: list[str], topic_id: bytes, token: DelegationToken) -> 
         voters=Part(
             changed,
             reads={"describe": pb.DescribeQuorumResponse(leader_id=1)},
-            changes={"add": None, "remove": None},
+            changes={"add": None, "remove": None, "unregister": None},
         ),
     )
 

@@ -337,7 +337,7 @@ class ClassicGroup(Group):
 
     def check_deletable(self) -> None:
         if self.state is not GroupState.EMPTY:
-            raise ProtocolError(ErrorCode.NON_EMPTY_GROUP)
+            raise ProtocolError(ErrorCode.NON_EMPTY_GROUP, "the group has members; stop them first")
 
     def describe(self) -> GroupDescription:
         """Describe the group. Only a stable group shows metadata and assignments."""

@@ -55,6 +55,7 @@ _VERSION_MAX: dict[ApiKey, int] = {
     ApiKey.DELETE_TOPICS: 5,
     ApiKey.LEAVE_GROUP: 5,
     ApiKey.ADD_PARTITIONS_TO_TXN: 3,
+    ApiKey.TXN_OFFSET_COMMIT: 5,
 }
 _LENGTH = Struct(">i")
 _INT16 = Struct(">h")

@@ -40,7 +40,7 @@ PATHS: dict[str, tuple[tuple[str, tuple[str, ...], int, int], ...]] = {
         ("topicName", ("topics", "name"), 2, 7),
         ("brokerId", ("topics", "assignments", "broker_ids"), 2, 7),
     ),
-    "DeleteGroupsRequest": (("groupId", ("groups_names",), 0, 2),),
+    "DeleteGroupsRequest": (("groupId", ("groups_names",), 0, 3),),
     "DeleteRecordsRequest": (("topicName", ("topics", "name"), 0, 2),),
     "DeleteShareGroupOffsetsRequest": (
         ("groupId", ("group_id",), 0, 0),
@@ -157,10 +157,11 @@ PATHS: dict[str, tuple[tuple[str, tuple[str, ...], int, int], ...]] = {
     ),
     "SyncGroupRequest": (("groupId", ("group_id",), 0, 5),),
     "TxnOffsetCommitRequest": (
-        ("transactionalId", ("transactional_id",), 0, 5),
-        ("groupId", ("group_id",), 0, 5),
-        ("producerId", ("producer_id",), 0, 5),
+        ("transactionalId", ("transactional_id",), 0, 6),
+        ("groupId", ("group_id",), 0, 6),
+        ("producerId", ("producer_id",), 0, 6),
         ("topicName", ("topics", "name"), 0, 5),
+        ("topicId", ("topics", "topic_id"), 6, 6),
     ),
     "UnregisterBrokerRequest": (("brokerId", ("broker_id",), 0, 0),),
     "WriteTxnMarkersRequest": (

@@ -145,3 +145,19 @@ def test_strangers_and_controllers_out_of_office_do_nothing() -> None:
 def test_where_brokers_may_ask() -> None:
     assert calls(Admin()).controllers() == ["i:6", "[::1]:7"]
     assert calls(None).controllers() == []
+
+
+def test_only_a_removed_voter_is_unregistered_and_only_once() -> None:
+    admin = Admin()
+    voters = calls(admin)
+
+    def unregister(node_id: int) -> int:
+        request = pb.UnregisterControllerRequest(cluster_id=CLUSTER, node_id=node_id)
+        return asyncio.run(voters.unregister(request)).error_code
+
+    assert unregister(1) == unregister(2) == ErrorCode.INVALID_REQUEST
+    assert unregister(4) == ErrorCode.CONTROLLER_ID_NOT_REGISTERED
+    assert admin.calls == []
+    asyncio.run(voters.remove(pb.RemoveVoterRequest(cluster_id=CLUSTER, node_id=4)))
+    assert unregister(4) == ErrorCode.NONE
+    assert unregister(4) == ErrorCode.CONTROLLER_ID_NOT_REGISTERED

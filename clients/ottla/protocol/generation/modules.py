@@ -111,7 +111,7 @@ def _emit_class(code: Code, message: MessageSchema, structure: Structure) -> Non
     root = structure is message.root
     code.add("@dataclass(slots=True)")
     with code.block(f"class {structure.name}{'(Message)' if root else ''}:"):
-        for line in structure.fields:
+        for line in structure.arguments:
             kind = python_type(line, message.kind == "response")
             code.add(f"{line.attribute}: {kind} = {_field_default(default_literal(line))}")
         if not structure.fields and not root:

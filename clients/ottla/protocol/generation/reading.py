@@ -74,7 +74,7 @@ class _Reader:
                 self._body()
                 arguments = ", ".join(
                     default_literal(line) if line in self.never else local_name(line)
-                    for line in structure.fields
+                    for line in structure.arguments
                 )
                 code.add(f"items.append({structure.name}({arguments}))")
             code.add("return items, position")

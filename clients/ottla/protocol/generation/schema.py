@@ -90,6 +90,8 @@ class Field:
     """False: a classic length even in flexible versions (a request header's client id)."""
     entity: str | None
     """One of ENTITY_TYPES, or None."""
+    last: bool = False
+    """Whether the class has this field after the others, which keep their released positions."""
 
     @property
     def attribute(self) -> str:
@@ -113,6 +115,11 @@ class Structure:
     versions: Versions
     """In which it can occur: the hull over all its uses."""
     fields: list[Field] = field(default_factory=list)
+
+    @property
+    def arguments(self) -> list[Field]:
+        """The fields in the order of the class. `fields` has the order on the wire."""
+        return sorted(self.fields, key=lambda line: line.last)
 
 
 @dataclass(slots=True)
@@ -227,7 +234,7 @@ def _field(words: list[str], all_versions: Versions) -> Field:
     options: dict[str, str] = {}
     for attribute in attributes:
         key, _, value = attribute.partition("=")
-        if key not in ("null", "default", "tag", "ignorable", "flexible", "entity"):
+        if key not in ("null", "default", "tag", "ignorable", "flexible", "entity", "last"):
             raise ValueError(f"unknown attribute {attribute!r}")
         options[key] = value
     entity = options.get("entity")
@@ -249,6 +256,7 @@ def _field(words: list[str], all_versions: Versions) -> Field:
         ignorable="ignorable" in options,
         flexible=options.get("flexible") != "none",
         entity=entity,
+        last="last" in options,
     )
 
 

@@ -1,10 +1,11 @@
-"""ApiVersionsRequest, versions 0–4 (flexible from 3).
+"""ApiVersionsRequest, versions 0–5 (flexible from 3).
 
 Generated from api_versions.schema by ottla.protocol.generator; do not edit.
 """
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import ClassVar
@@ -13,20 +14,26 @@ from ottla.protocol.message import Buffer, Message
 from ottla.protocol.wire import (
     MALFORMED,
     long_length,
+    long_uvarint,
     malformed,
     skip_tags,
     unknown_version,
     write_uvarint,
 )
 
+_pack_ix = struct.Struct(">ix").pack
+_unpack_ic = struct.Struct(">iB").unpack_from
+
 
 @dataclass(slots=True)
 class ApiVersionsRequest(Message):
     client_software_name: str = ""
     client_software_version: str = ""
+    cluster_id: str | None = None
+    node_id: int = -1
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 4
+    MAX_VERSION: ClassVar[int] = 5
     FLEXIBLE_VERSION: ClassVar[int | None] = 3
 
     @classmethod
@@ -36,7 +43,7 @@ class ApiVersionsRequest(Message):
     @classmethod
     def decode_from(cls, data: Buffer, offset: int, version: int) -> tuple[ApiVersionsRequest, int]:
         try:
-            if 3 <= version <= 4:
+            if 3 <= version <= 5:
                 (message,), end = _read_api_versions_request_flexible(data, offset, 1, version)
             elif 0 <= version <= 2:
                 (message,), end = _read_api_versions_request_classic(data, offset, 1, version)
@@ -49,7 +56,7 @@ class ApiVersionsRequest(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if 3 <= version <= 4:
+        if 3 <= version <= 5:
             _write_api_versions_request_flexible(out, (self,), version)
         elif 0 <= version <= 2:
             _write_api_versions_request_classic(out, (self,), version)
@@ -63,6 +70,7 @@ def _read_api_versions_request_flexible(
     items: list[ApiVersionsRequest] = []
     client_software_name: str
     client_software_version: str
+    cluster_id: str | None
     for _ in range(count):
         n = data[position]
         position += 1
@@ -80,11 +88,31 @@ def _read_api_versions_request_flexible(
         end = position + n - 1
         client_software_version = str(data[position:end], "utf-8")
         position = end
-        tags = data[position]
-        position += 1
+        if version >= 5:
+            n = data[position]
+            position += 1
+            if n > 127:
+                n, position = long_uvarint(data, position, n)
+            if n == 0:
+                cluster_id = None
+            else:
+                end = position + n - 1
+                cluster_id = str(data[position:end], "utf-8")
+                position = end
+        else:
+            cluster_id = None
+        if version >= 5:
+            node_id, tags = _unpack_ic(data, position)
+            position += 5
+        else:
+            tags = data[position]
+            position += 1
+            node_id = -1
         if tags:
             position = skip_tags(data, position, tags)
-        items.append(ApiVersionsRequest(client_software_name, client_software_version))
+        items.append(
+            ApiVersionsRequest(client_software_name, client_software_version, cluster_id, node_id)
+        )
     return items, position
 
 
@@ -106,7 +134,22 @@ def _write_api_versions_request_flexible(
         else:
             write_uvarint(out, n)
         out += raw
-        out.append(0)
+        if version >= 5:
+            values_cluster_id = item.cluster_id
+            if values_cluster_id is None:
+                out.append(0)
+            else:
+                raw = values_cluster_id.encode()
+                n = len(raw) + 1
+                if n < 128:
+                    out.append(n)
+                else:
+                    write_uvarint(out, n)
+                out += raw
+        if version >= 5:
+            out += _pack_ix(item.node_id)
+        else:
+            out.append(0)
 
 
 def _read_api_versions_request_classic(
@@ -114,7 +157,7 @@ def _read_api_versions_request_classic(
 ) -> tuple[list[ApiVersionsRequest], int]:
     items: list[ApiVersionsRequest] = []
     for _ in range(count):
-        items.append(ApiVersionsRequest("", ""))
+        items.append(ApiVersionsRequest("", "", None, -1))
     return items, position
 
 

@@ -1,4 +1,4 @@
-"""ApiVersionsResponse, versions 0–4 (flexible from 3).
+"""ApiVersionsResponse, versions 0–5 (flexible from 3).
 
 Generated from api_versions.schema by ottla.protocol.generator; do not edit.
 """
@@ -76,7 +76,7 @@ class ApiVersionsResponse(Message):
     zk_migration_ready: bool = False
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 4
+    MAX_VERSION: ClassVar[int] = 5
     FLEXIBLE_VERSION: ClassVar[int | None] = 3
 
     @classmethod
@@ -88,7 +88,7 @@ class ApiVersionsResponse(Message):
         cls, data: Buffer, offset: int, version: int
     ) -> tuple[ApiVersionsResponse, int]:
         try:
-            if 3 <= version <= 4:
+            if 3 <= version <= 5:
                 (message,), end = _read_api_versions_response_flexible(data, offset, 1, version)
             elif 0 <= version <= 2:
                 (message,), end = _read_api_versions_response_classic(data, offset, 1, version)
@@ -101,7 +101,7 @@ class ApiVersionsResponse(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if 3 <= version <= 4:
+        if 3 <= version <= 5:
             _write_api_versions_response_flexible(out, (self,), version)
         elif 0 <= version <= 2:
             _write_api_versions_response_classic(out, (self,), version)

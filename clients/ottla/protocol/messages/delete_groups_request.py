@@ -1,4 +1,4 @@
-"""DeleteGroupsRequest, versions 0–2 (flexible from 2).
+"""DeleteGroupsRequest, versions 0–3 (flexible from 2).
 
 Generated from delete_groups.schema by ottla.protocol.generator; do not edit.
 """
@@ -34,7 +34,7 @@ class DeleteGroupsRequest(Message):
     groups_names: list[str] = field(default_factory=list)
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 2
+    MAX_VERSION: ClassVar[int] = 3
     FLEXIBLE_VERSION: ClassVar[int | None] = 2
 
     @classmethod
@@ -46,7 +46,7 @@ class DeleteGroupsRequest(Message):
         cls, data: Buffer, offset: int, version: int
     ) -> tuple[DeleteGroupsRequest, int]:
         try:
-            if version == 2:
+            if 2 <= version <= 3:
                 (message,), end = _read_delete_groups_request_flexible(data, offset, 1, version)
             elif 0 <= version <= 1:
                 (message,), end = _read_delete_groups_request_classic(data, offset, 1, version)
@@ -59,7 +59,7 @@ class DeleteGroupsRequest(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if version == 2:
+        if 2 <= version <= 3:
             _write_delete_groups_request_flexible(out, (self,), version)
         elif 0 <= version <= 1:
             _write_delete_groups_request_classic(out, (self,), version)

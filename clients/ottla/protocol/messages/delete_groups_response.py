@@ -1,4 +1,4 @@
-"""DeleteGroupsResponse, versions 0–2 (flexible from 2).
+"""DeleteGroupsResponse, versions 0–3 (flexible from 2).
 
 Generated from delete_groups.schema by ottla.protocol.generator; do not edit.
 """
@@ -15,6 +15,7 @@ from ottla.protocol.wire import (
     MALFORMED,
     count_fault,
     long_length,
+    long_uvarint,
     malformed,
     null_fault,
     skip_tags,
@@ -23,7 +24,6 @@ from ottla.protocol.wire import (
 )
 
 _pack_h = struct.Struct(">h").pack
-_pack_hx = struct.Struct(">hx").pack
 _pack_i = struct.Struct(">i").pack
 _unpack_h = struct.Struct(">h").unpack_from
 _unpack_hc = struct.Struct(">hB").unpack_from
@@ -35,6 +35,7 @@ _unpack_ii = struct.Struct(">ii").unpack_from
 class DeletableGroupResult:
     group_id: str = ""
     error_code: int = 0
+    error_message: str | None = None
 
 
 @dataclass(slots=True)
@@ -43,7 +44,7 @@ class DeleteGroupsResponse(Message):
     results: list[DeletableGroupResult] = field(default_factory=list)
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 2
+    MAX_VERSION: ClassVar[int] = 3
     FLEXIBLE_VERSION: ClassVar[int | None] = 2
 
     @classmethod
@@ -55,7 +56,7 @@ class DeleteGroupsResponse(Message):
         cls, data: Buffer, offset: int, version: int
     ) -> tuple[DeleteGroupsResponse, int]:
         try:
-            if version == 2:
+            if 2 <= version <= 3:
                 (message,), end = _read_delete_groups_response_flexible(data, offset, 1, version)
             elif 0 <= version <= 1:
                 (message,), end = _read_delete_groups_response_classic(data, offset, 1, version)
@@ -68,7 +69,7 @@ class DeleteGroupsResponse(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if version == 2:
+        if 2 <= version <= 3:
             _write_delete_groups_response_flexible(out, (self,), version)
         elif 0 <= version <= 1:
             _write_delete_groups_response_classic(out, (self,), version)
@@ -117,6 +118,7 @@ def _read_deletable_group_result_flexible(
         raise count_fault("DeletableGroupResult", count)
     items: list[DeletableGroupResult] = []
     group_id: str
+    error_message: str | None
     for _ in range(count):
         n = data[position]
         position += 1
@@ -125,11 +127,28 @@ def _read_deletable_group_result_flexible(
         end = position + n - 1
         group_id = str(data[position:end], "utf-8")
         position = end
-        error_code, tags = _unpack_hc(data, position)
-        position += 3
+        if version >= 3:
+            error_code, n = _unpack_hc(data, position)
+            position += 3
+        else:
+            (error_code,) = _unpack_h(data, position)
+            position += 2
+        if version >= 3:
+            if n > 127:
+                n, position = long_uvarint(data, position, n)
+            if n == 0:
+                error_message = None
+            else:
+                end = position + n - 1
+                error_message = str(data[position:end], "utf-8")
+                position = end
+        else:
+            error_message = None
+        tags = data[position]
+        position += 1
         if tags:
             position = skip_tags(data, position, tags)
-        items.append(DeletableGroupResult(group_id, error_code))
+        items.append(DeletableGroupResult(group_id, error_code, error_message))
     return items, position
 
 
@@ -144,7 +163,20 @@ def _write_deletable_group_result_flexible(
         else:
             write_uvarint(out, n)
         out += raw
-        out += _pack_hx(item.error_code)
+        out += _pack_h(item.error_code)
+        if version >= 3:
+            values_error_message = item.error_message
+            if values_error_message is None:
+                out.append(0)
+            else:
+                raw = values_error_message.encode()
+                n = len(raw) + 1
+                if n < 128:
+                    out.append(n)
+                else:
+                    write_uvarint(out, n)
+                out += raw
+        out.append(0)
 
 
 def _read_delete_groups_response_classic(
@@ -189,7 +221,7 @@ def _read_deletable_group_result_classic(
         position = end
         (error_code,) = _unpack_h(data, position)
         position += 2
-        items.append(DeletableGroupResult(group_id, error_code))
+        items.append(DeletableGroupResult(group_id, error_code, None))
     return items, position
 
 

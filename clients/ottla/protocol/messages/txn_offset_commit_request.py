@@ -1,4 +1,4 @@
-"""TxnOffsetCommitRequest, versions 0–5 (flexible from 3).
+"""TxnOffsetCommitRequest, versions 0–6 (flexible from 3).
 
 Generated from txn_offset_commit.schema by ottla.protocol.generator; do not edit.
 """
@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar
 
+from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.message import Buffer, Message
 from ottla.protocol.wire import (
     MALFORMED,
@@ -30,6 +31,7 @@ _pack_iq = struct.Struct(">iq").pack
 _pack_iqi = struct.Struct(">iqi").pack
 _pack_qh = struct.Struct(">qh").pack
 _pack_qhi = struct.Struct(">qhi").pack
+_pack_u = struct.Struct(">16s").pack
 _unpack_h = struct.Struct(">h").unpack_from
 _unpack_i = struct.Struct(">i").unpack_from
 _unpack_iqh = struct.Struct(">iqh").unpack_from
@@ -37,6 +39,7 @@ _unpack_iqic = struct.Struct(">iqiB").unpack_from
 _unpack_iqih = struct.Struct(">iqih").unpack_from
 _unpack_qhi = struct.Struct(">qhi").unpack_from
 _unpack_qhic = struct.Struct(">qhiB").unpack_from
+_unpack_uc = struct.Struct(">16sB").unpack_from
 
 
 @dataclass(slots=True)
@@ -51,6 +54,7 @@ class TxnOffsetCommitRequestPartition:
 class TxnOffsetCommitRequestTopic:
     name: str = ""
     partitions: list[TxnOffsetCommitRequestPartition] = field(default_factory=list)
+    topic_id: bytes = NIL_UUID
 
 
 @dataclass(slots=True)
@@ -65,7 +69,7 @@ class TxnOffsetCommitRequest(Message):
     topics: list[TxnOffsetCommitRequestTopic] = field(default_factory=list)
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 5
+    MAX_VERSION: ClassVar[int] = 6
     FLEXIBLE_VERSION: ClassVar[int | None] = 3
 
     @classmethod
@@ -77,7 +81,7 @@ class TxnOffsetCommitRequest(Message):
         cls, data: Buffer, offset: int, version: int
     ) -> tuple[TxnOffsetCommitRequest, int]:
         try:
-            if 3 <= version <= 5:
+            if 3 <= version <= 6:
                 (message,), end = _read_txn_offset_commit_request_flexible(data, offset, 1, version)
             elif 0 <= version <= 2:
                 (message,), end = _read_txn_offset_commit_request_classic(data, offset, 1, version)
@@ -90,7 +94,7 @@ class TxnOffsetCommitRequest(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if 3 <= version <= 5:
+        if 3 <= version <= 6:
             _write_txn_offset_commit_request_flexible(out, (self,), version)
         elif 0 <= version <= 2:
             _write_txn_offset_commit_request_classic(out, (self,), version)
@@ -221,15 +225,23 @@ def _read_txn_offset_commit_request_topic_flexible(
     name: str
     partitions: list[TxnOffsetCommitRequestPartition]
     for _ in range(count):
-        n = data[position]
-        position += 1
-        if not 0 < n < 128:
-            n, position = long_length(data, position, n, "TxnOffsetCommitRequestTopic.name")
-        end = position + n - 1
-        name = str(data[position:end], "utf-8")
-        position = end
-        n = data[position]
-        position += 1
+        if version <= 5:
+            n = data[position]
+            position += 1
+            if not 0 < n < 128:
+                n, position = long_length(data, position, n, "TxnOffsetCommitRequestTopic.name")
+            end = position + n - 1
+            name = str(data[position:end], "utf-8")
+            position = end
+        else:
+            name = ""
+        if version >= 6:
+            topic_id, n = _unpack_uc(data, position)
+            position += 17
+        else:
+            n = data[position]
+            position += 1
+            topic_id = NIL_UUID
         if not 0 < n < 128:
             n, position = long_length(data, position, n, "TxnOffsetCommitRequestTopic.partitions")
         partitions, position = _read_txn_offset_commit_request_partition_flexible(
@@ -239,7 +251,7 @@ def _read_txn_offset_commit_request_topic_flexible(
         position += 1
         if tags:
             position = skip_tags(data, position, tags)
-        items.append(TxnOffsetCommitRequestTopic(name, partitions))
+        items.append(TxnOffsetCommitRequestTopic(name, partitions, topic_id))
     return items, position
 
 
@@ -247,13 +259,16 @@ def _write_txn_offset_commit_request_topic_flexible(
     out: bytearray, items: Sequence[TxnOffsetCommitRequestTopic], version: int
 ) -> None:
     for item in items:
-        raw = item.name.encode()
-        n = len(raw) + 1
-        if n < 128:
-            out.append(n)
-        else:
-            write_uvarint(out, n)
-        out += raw
+        if version <= 5:
+            raw = item.name.encode()
+            n = len(raw) + 1
+            if n < 128:
+                out.append(n)
+            else:
+                write_uvarint(out, n)
+            out += raw
+        if version >= 6:
+            out += _pack_u(item.topic_id)
         n = len(item.partitions) + 1
         if n < 128:
             out.append(n)
@@ -393,7 +408,7 @@ def _read_txn_offset_commit_request_topic_classic(
         partitions, position = _read_txn_offset_commit_request_partition_classic(
             data, position, n, version
         )
-        items.append(TxnOffsetCommitRequestTopic(name, partitions))
+        items.append(TxnOffsetCommitRequestTopic(name, partitions, NIL_UUID))
     return items, position
 
 

@@ -1,4 +1,4 @@
-"""TxnOffsetCommitResponse, versions 0–5 (flexible from 3).
+"""TxnOffsetCommitResponse, versions 0–6 (flexible from 3).
 
 Generated from txn_offset_commit.schema by ottla.protocol.generator; do not edit.
 """
@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar
 
+from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.message import Buffer, Message
 from ottla.protocol.wire import (
     MALFORMED,
@@ -26,12 +27,14 @@ _pack_h = struct.Struct(">h").pack
 _pack_i = struct.Struct(">i").pack
 _pack_ih = struct.Struct(">ih").pack
 _pack_ihx = struct.Struct(">ihx").pack
+_pack_u = struct.Struct(">16s").pack
 _unpack_h = struct.Struct(">h").unpack_from
 _unpack_i = struct.Struct(">i").unpack_from
 _unpack_ic = struct.Struct(">iB").unpack_from
 _unpack_ih = struct.Struct(">ih").unpack_from
 _unpack_ihc = struct.Struct(">ihB").unpack_from
 _unpack_ii = struct.Struct(">ii").unpack_from
+_unpack_uc = struct.Struct(">16sB").unpack_from
 
 
 @dataclass(slots=True)
@@ -44,6 +47,7 @@ class TxnOffsetCommitResponsePartition:
 class TxnOffsetCommitResponseTopic:
     name: str = ""
     partitions: list[TxnOffsetCommitResponsePartition] = field(default_factory=list)
+    topic_id: bytes = NIL_UUID
 
 
 @dataclass(slots=True)
@@ -52,7 +56,7 @@ class TxnOffsetCommitResponse(Message):
     topics: list[TxnOffsetCommitResponseTopic] = field(default_factory=list)
 
     MIN_VERSION: ClassVar[int] = 0
-    MAX_VERSION: ClassVar[int] = 5
+    MAX_VERSION: ClassVar[int] = 6
     FLEXIBLE_VERSION: ClassVar[int | None] = 3
 
     @classmethod
@@ -64,7 +68,7 @@ class TxnOffsetCommitResponse(Message):
         cls, data: Buffer, offset: int, version: int
     ) -> tuple[TxnOffsetCommitResponse, int]:
         try:
-            if 3 <= version <= 5:
+            if 3 <= version <= 6:
                 (message,), end = _read_txn_offset_commit_response_flexible(
                     data, offset, 1, version
                 )
@@ -79,7 +83,7 @@ class TxnOffsetCommitResponse(Message):
         return message, end
 
     def _write(self, out: bytearray, version: int) -> None:
-        if 3 <= version <= 5:
+        if 3 <= version <= 6:
             _write_txn_offset_commit_response_flexible(out, (self,), version)
         elif 0 <= version <= 2:
             _write_txn_offset_commit_response_classic(out, (self,), version)
@@ -132,15 +136,23 @@ def _read_txn_offset_commit_response_topic_flexible(
     name: str
     partitions: list[TxnOffsetCommitResponsePartition]
     for _ in range(count):
-        n = data[position]
-        position += 1
-        if not 0 < n < 128:
-            n, position = long_length(data, position, n, "TxnOffsetCommitResponseTopic.name")
-        end = position + n - 1
-        name = str(data[position:end], "utf-8")
-        position = end
-        n = data[position]
-        position += 1
+        if version <= 5:
+            n = data[position]
+            position += 1
+            if not 0 < n < 128:
+                n, position = long_length(data, position, n, "TxnOffsetCommitResponseTopic.name")
+            end = position + n - 1
+            name = str(data[position:end], "utf-8")
+            position = end
+        else:
+            name = ""
+        if version >= 6:
+            topic_id, n = _unpack_uc(data, position)
+            position += 17
+        else:
+            n = data[position]
+            position += 1
+            topic_id = NIL_UUID
         if not 0 < n < 128:
             n, position = long_length(data, position, n, "TxnOffsetCommitResponseTopic.partitions")
         partitions, position = _read_txn_offset_commit_response_partition_flexible(
@@ -150,7 +162,7 @@ def _read_txn_offset_commit_response_topic_flexible(
         position += 1
         if tags:
             position = skip_tags(data, position, tags)
-        items.append(TxnOffsetCommitResponseTopic(name, partitions))
+        items.append(TxnOffsetCommitResponseTopic(name, partitions, topic_id))
     return items, position
 
 
@@ -158,13 +170,16 @@ def _write_txn_offset_commit_response_topic_flexible(
     out: bytearray, items: Sequence[TxnOffsetCommitResponseTopic], version: int
 ) -> None:
     for item in items:
-        raw = item.name.encode()
-        n = len(raw) + 1
-        if n < 128:
-            out.append(n)
-        else:
-            write_uvarint(out, n)
-        out += raw
+        if version <= 5:
+            raw = item.name.encode()
+            n = len(raw) + 1
+            if n < 128:
+                out.append(n)
+            else:
+                write_uvarint(out, n)
+            out += raw
+        if version >= 6:
+            out += _pack_u(item.topic_id)
         n = len(item.partitions) + 1
         if n < 128:
             out.append(n)
@@ -247,7 +262,7 @@ def _read_txn_offset_commit_response_topic_classic(
         partitions, position = _read_txn_offset_commit_response_partition_classic(
             data, position, n, version
         )
-        items.append(TxnOffsetCommitResponseTopic(name, partitions))
+        items.append(TxnOffsetCommitResponseTopic(name, partitions, NIL_UUID))
     return items, position
 
 

@@ -48,6 +48,8 @@ from ottla.protocol.messages import (
     offset_delete_response,
     unregister_broker_request,
     unregister_broker_response,
+    unregister_controller_request,
+    unregister_controller_response,
     update_features_request,
     update_features_response,
 )
@@ -404,6 +406,12 @@ CASES: dict[str, tuple[ApiKey, Any, Any, list[tuple[str, Any, int, dict[str, Any
         ),
         offset_delete_response.OffsetDeleteResponse(),
         [("GROUP", "g", 0, {"topics": [{"name": "a"}]})],
+    ),
+    "a former controller": (
+        ApiKey.UNREGISTER_CONTROLLER,
+        unregister_controller_request.UnregisterControllerRequest(3),
+        unregister_controller_response.UnregisterControllerResponse(),
+        [("CONTROLLER", 3, 0, {})],
     ),
     "a broker": (
         ApiKey.UNREGISTER_BROKER,

@@ -1,4 +1,4 @@
-"""Error codes as Apache Kafka 4.3 gives them, for each kind of group."""
+"""Error codes as Apache Kafka 4.4 gives them, for each kind of group."""
 
 from __future__ import annotations
 
@@ -44,7 +44,8 @@ def test_a_member_of_an_unknown_group() -> None:
     driver = GroupDriver()
     assert commit(driver, "m", 3) is ErrorCode.GROUP_ID_NOT_FOUND
     assert commit(driver, "m", 3, is_old=True) is ILLEGAL
-    assert commit(driver, "m", 3, is_transactional=True) is ILLEGAL
+    assert commit(driver, "m", 3, is_transactional=True) is ErrorCode.GROUP_ID_NOT_FOUND
+    assert commit(driver, "m", 3, is_old=True, is_transactional=True) is ILLEGAL
     assert commit(driver) is ErrorCode.NONE
     # The group is there now, and has no members.
     assert commit(driver, "m", 3) is UNKNOWN
@@ -73,8 +74,9 @@ def test_members_of_the_consumer_protocol() -> None:
     assert commit(driver, "m", 1) is ErrorCode.NONE
     assert commit(driver, "x", 9, instance_id="i") is UNKNOWN
     assert commit(driver, "m", 2) is ErrorCode.STALE_MEMBER_EPOCH
-    assert commit(driver, "m", 2, is_transactional=True) is ILLEGAL
-    assert commit(driver, "m", -1, is_transactional=True) is ILLEGAL
+    assert commit(driver, "m", 2, is_transactional=True) is ErrorCode.STALE_MEMBER_EPOCH
+    assert commit(driver, "m", 2, is_old=True, is_transactional=True) is ILLEGAL
+    assert commit(driver, "m", -1, is_old=True, is_transactional=True) is ILLEGAL
     assert commit(driver, is_transactional=True) is ErrorCode.NONE
     assert commit(driver, "m", 1, is_old=True) is ErrorCode.UNSUPPORTED_VERSION
     assert commit(driver, "m", 1, is_old=True, is_transactional=True) is ErrorCode.NONE

@@ -11,6 +11,7 @@ from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
 from ottla.protocol.messages.api_versions_response import ApiVersionsResponse
+from tests.unit.broker.handlers.conftest import CLUSTER_ID
 
 if TYPE_CHECKING:
     from tests.unit.broker.handlers.conftest import World
@@ -61,7 +62,7 @@ def test_produce_is_told_from_version_0() -> None:
     assert next(s for s in load_all() if s.api_key == ApiKey.PRODUCE).min_version == 0
 
 
-@pytest.mark.parametrize("version", range(5))
+@pytest.mark.parametrize("version", range(6))
 def test_features_are_told_where_the_version_has_them(world: World, version: int) -> None:
     response = call(world, version)
     assert response.error_code == 0
@@ -105,4 +106,30 @@ def test_the_session_keeps_the_software_of_the_client(world: World) -> None:
 def test_an_unsupported_version_is_answered_in_version_0_with_the_range() -> None:
     response = ApiVersionsResponse.decode(refuse(memoryview(b""), 99), 0)
     assert response.error_code == 35
-    assert [(k.api_key, k.min_version, k.max_version) for k in response.api_keys] == [(18, 0, 4)]
+    assert [(k.api_key, k.min_version, k.max_version) for k in response.api_keys] == [(18, 0, 5)]
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "node_id", "code"),
+    [
+        (None, -1, ErrorCode.NONE),
+        (CLUSTER_ID, 1, ErrorCode.NONE),
+        (CLUSTER_ID, 2, ErrorCode.REBOOTSTRAP_REQUIRED),
+        ("other", 1, ErrorCode.REBOOTSTRAP_REQUIRED),
+        (CLUSTER_ID, -1, ErrorCode.INVALID_REQUEST),
+        (None, 1, ErrorCode.INVALID_REQUEST),
+    ],
+)
+def test_a_client_learns_that_it_reached_another_cluster_or_node(
+    world: World, cluster_id: str | None, node_id: int, code: ErrorCode
+) -> None:
+    request = ApiVersionsRequest("lib", "1", cluster_id, node_id)
+    response: Any = HANDLER.handle(world.services, world.context(ApiKey.API_VERSIONS, 5), request)
+    assert response.error_code == code
+    assert bool(response.api_keys) == (code is ErrorCode.NONE)
+
+
+def test_share_and_streams_groups_are_finalized_with_level_26(world: World) -> None:
+    world.state.features["metadata.version"] = 26
+    levels = {one.name: one.max_version_level for one in call(world, 5).finalized_features}
+    assert (levels["share.version"], levels["streams.version"]) == (2, 1)

@@ -30,6 +30,8 @@ def test_each_group_has_its_result(version: int) -> None:
                 "ghost": ErrorCode.GROUP_ID_NOT_FOUND,
             }
             assert len(answer.results) == 4
+            explained = {one.group_id for one in answer.results if one.error_message}
+            assert explained == ({"g", "ghost"} if version >= 3 else set())
             assert [g.group_id for g in await cluster.groups.list_groups()] == ["g"]
 
     test()

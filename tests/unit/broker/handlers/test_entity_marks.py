@@ -1,7 +1,8 @@
 """The marks `entity=` of the schema tables, by which access control finds what a request names.
 
 A field without its mark would let clients reach what they may not. kio generates its types from
-Apache Kafka's message definitions, and keeps their marks.
+Apache Kafka's message definitions, and keeps their marks. Versions that are newer than kio are
+compared in tests/conformance/test_kafka_apis.py.
 """
 
 from __future__ import annotations
@@ -34,7 +35,6 @@ def marks(
 @pytest.mark.parametrize("spec", load_all(), ids=lambda spec: spec.api_key.name)
 def test_the_marks_are_those_of_apache_kafka(spec: HandlerSpec) -> None:
     api = api_spec(spec.api_key)
-    assert KioOracle().knows(SCHEMAS[api.request_type.__name__], spec.max_version)
     for name in (api.request_type.__name__, api.response_type.__name__):
         schema = SCHEMAS[name]
         for version in range(spec.min_version, spec.max_version + 1):

@@ -73,3 +73,18 @@ def test_what_kafka_features_sends_along_with_a_release_holds_always(
     assert answer.error_code == 0
     (command,) = controller.commands
     assert [one.name for one in command.update_features.updates] == [FEATURE]
+
+
+@pytest.mark.parametrize(
+    ("finalized", "wanted", "is_accepted"),
+    [(25, 0, True), (25, 2, False), (26, 2, True), (26, 0, False), (26, 3, False)],
+)
+def test_share_version_follows_metadata_version_and_reaches_no_controller(
+    world: World, controller: DecidingController, finalized: int, wanted: int, is_accepted: bool
+) -> None:
+    controller.cache.state.features["metadata.version"] = finalized
+    request = UpdateFeaturesRequest(1_000, [FeatureUpdateKey("share.version", wanted)])
+    context = world.context(ApiKey.UPDATE_FEATURES, 2)
+    response = asyncio.run(cast(Any, update_features.handle(world.services, context, request)))
+    assert response.error_code == (0 if is_accepted else ErrorCode.INVALID_UPDATE_VERSION)
+    assert not any(command.update_features.updates for command in controller.commands)

@@ -268,7 +268,7 @@ def test_an_unsupported_version_of_api_versions_is_answered_in_version_0() -> No
     answer, end = ApiVersionsResponse.decode_from(out, 8, 0)
     assert end == len(out)
     assert answer.error_code == 35
-    assert [(k.api_key, k.min_version, k.max_version) for k in answer.api_keys] == [(18, 0, 4)]
+    assert [(k.api_key, k.min_version, k.max_version) for k in answer.api_keys] == [(18, 0, 5)]
 
 
 class Slice:

@@ -149,7 +149,7 @@ def test_classes_have_the_fields_of_their_tables(schema: MessageSchema) -> None:
         item = getattr(module, structure.name)()
         assert is_dataclass(item)
         assert [field.name for field in fields(item)] == [
-            line.attribute for line in structure.fields
+            line.attribute for line in structure.arguments
         ]
         assert not hasattr(item, "__dict__")
 
