@@ -38,6 +38,7 @@ from broker.security.settings import AccessSettings
 from broker.share_state.client import ShareStateClient
 from broker.share_state.share_coordinator import ShareCoordinator
 from broker.shares.dead_letters.writer import DeadLetterWriter
+from broker.shares.opening import Shares
 from broker.telemetry.receiver import TelemetryReceiver
 from broker.transactions.admission import Admissions
 from broker.transactions.channel import TransactionChannel
@@ -142,6 +143,9 @@ class BrokerRooms:
             node_id=settings.node_id,
             share_states=self.share_states,
         )
+        self.shares = Shares(
+            self.replicas, cache, self.share_states, self.dead_letters, settings.shares, clock
+        )
         markers = MarkerWriter(self.replicas, self.groups)
         self.channels = InternalChannels(cache, lambda: tls.current().credentials)
         self.channel = TransactionChannel(
@@ -187,6 +191,7 @@ class BrokerRooms:
             transaction_gate=self.channel,
             markers=markers,
             admissions=Admissions(self.channel, verifies=settings.transactions.verifies_partitions),
+            shares=self.shares,
             share_coordinator=self.share_coordinator,
             share_states=self.share_states,
             producer_ids=producer_ids,

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from operator import itemgetter
 
 from ottla.core.errors import DecodeError
-from ottla.record.batch import crc_matches, iter_headers
+from ottla.record.batch import BatchHeader, crc_matches, iter_headers
 from storage.errors import DamagedBatch
+from storage.scan import NEAR_WINDOW, walk_headers
 from storage.vfs import VfsFile
 
 
@@ -45,6 +46,14 @@ class LogSlice:
     def read(self) -> bytes:
         """Return a copy of the bytes."""
         return self._file.pread(self._size, self.position)
+
+    def headers(self) -> Iterator[tuple[int, BatchHeader]]:
+        """Yield (position in the file, header) of each batch. Raises DecodeError and OSError."""
+        return walk_headers(self._file, self.position, self.position + self._size, NEAR_WINDOW)
+
+    def part(self, position: int, size: int, base_offset: int, end_offset: int) -> LogSlice:
+        """Return some whole batches of this slice, which begin at `position` in the file."""
+        return LogSlice(self._file, position, size, base_offset, end_offset)
 
 
 class VerifiedSlice(LogSlice):

@@ -24,7 +24,7 @@ _NAMES: Final = (
     "user",
     "token_id",
 )
-_CODES: Final = ("error_code", "partition_error_code")
+_CODES: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
 
 
 def refused(message: Any, name: str | bytes | None = None) -> Iterator[tuple[str | bytes, int]]:

@@ -53,6 +53,8 @@ _OTHERS: Final[tuple[Handler, ...]] = (
     RareHandler(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS),
     RareHandler(ApiKey.ALTER_SHARE_GROUP_OFFSETS),
     RareHandler(ApiKey.DELETE_SHARE_GROUP_OFFSETS),
+    RareHandler(ApiKey.SHARE_FETCH),
+    RareHandler(ApiKey.SHARE_ACKNOWLEDGE),
     RareHandler(ApiKey.DESCRIBE_GROUPS),
     RareHandler(ApiKey.LIST_GROUPS),
     RareHandler(ApiKey.DELETE_GROUPS),

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from broker.security.delegation_tokens import DelegationTokens
     from broker.share_state.seams import ShareStates
     from broker.share_state.share_coordinator import ShareCoordinator
+    from broker.shares.opening import Shares
     from broker.telemetry.receiver import TelemetryReceiver
     from broker.transactions.admission import Admissions
     from broker.transactions.marker_writer import MarkerWriter
@@ -71,6 +72,7 @@ class BrokerServices:
     admissions: Admissions
     share_coordinator: ShareCoordinator
     share_states: ShareStates
+    shares: Shares
     fetch_sessions: FetchSessionCache = field(
         default_factory=lambda: FetchSessionCache(random.SystemRandom())
     )

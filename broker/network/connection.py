@@ -226,6 +226,7 @@ class Connection(asyncio.BufferedProtocol):
         self._frames.release()
         self._give_large_bytes()
         self._drop_slots()
+        self._session.close()
         self._mute.cancel()
         if self._authentication_timer is not None:
             self._authentication_timer.cancel()

@@ -30,6 +30,7 @@ from broker.settings.loading import with_values
 from broker.settings.process_log import ProcessLogSettings
 from broker.share_state.settings import ShareStateSettings
 from broker.shares.dead_letters.settings import DeadLetterSettings
+from broker.shares.settings import ShareSettings
 from broker.telemetry.settings import TelemetrySettings
 from broker.transactions.settings import TransactionSettings
 from controller.settings import ControllerSettings
@@ -51,6 +52,7 @@ class NodeSettings:
     replication: ReplicationSettings
     control: ControlSettings
     groups: GroupSettings
+    shares: ShareSettings
     share_state: ShareStateSettings
     dead_letters: DeadLetterSettings
     transactions: TransactionSettings

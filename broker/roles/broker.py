@@ -111,6 +111,7 @@ class BrokerRole:
         self._parts.start(group, broker.groups.run())
         self._parts.start(group, broker.transactions.run())
         self._parts.start(group, broker.share_coordinator.run())
+        self._parts.start(group, broker.shares.run())
         self._parts.start(group, broker.topic_settings.run())
         self._parts.start(group, broker.remote_ends.run())
         if broker.audit is not None:

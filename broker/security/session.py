@@ -47,6 +47,7 @@ class Session:
         "host",
         "listener_name",
         "mechanism",
+        "on_close",
         "port",
         "principal",
         "rights",
@@ -71,6 +72,8 @@ class Session:
         """What the client has done to authenticate by SASL; None: its listener has no SASL."""
         self.warn: Callable[[str], None] = _ignore
         """Logs what the client does wrong, at most once a minute. The connection sets it."""
+        self.on_close: Callable[[str], None] | None = None
+        """Receives the connection id when the connection is closed. It ends share sessions."""
         self.client_software = ""
         """Name and version from ApiVersions, ``name/version``; empty: the client sent none."""
         self.client_id: str | None = None
@@ -95,6 +98,11 @@ class Session:
         self.expires_ms = expires_ms
         self.rights = None
         self._quota_client = None
+
+    def close(self) -> None:
+        """The connection is closed."""
+        if self.on_close is not None:
+            self.on_close(self.connection_id)
 
     def quota_client(self, client_id: str | None) -> Client:
         """The client whose quotas count for a request with this client id."""

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+
+from broker.shares.settings import ShareSettings
+from ottla.core import group_configs as names
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,3 +39,35 @@ class Rules:
     @property
     def _suspect_count(self) -> int:
         return max(2, (self.delivery_count_limit + 1) // 2)
+
+
+def group_rules(broker: ShareSettings, own: Mapping[str, str], *, has_dead_letters: bool) -> Rules:
+    """Apply a group's `own` settings. The broker's bounds may have changed since they were set."""
+
+    def number(name: str, default: int, lowest: int, highest: int) -> int:
+        return min(max(int(own[name]), lowest), highest) if name in own else default
+
+    return Rules(
+        lock_duration_ms=number(
+            names.SHARE_RECORD_LOCK_DURATION_MS,
+            broker.lock_duration_ms,
+            broker.lock_duration_ms_min,
+            broker.lock_duration_ms_max,
+        ),
+        delivery_count_limit=number(
+            names.SHARE_DELIVERY_COUNT_LIMIT,
+            broker.delivery_count_limit,
+            broker.delivery_count_limit_min,
+            broker.delivery_count_limit_max,
+        ),
+        in_flight_records_max=number(
+            names.SHARE_PARTITION_MAX_RECORD_LOCKS,
+            broker.record_locks,
+            broker.record_locks_min,
+            broker.record_locks_max,
+        ),
+        may_renew=own.get(names.SHARE_RENEW_ACKNOWLEDGE_ENABLE) != "false",
+        has_dead_letters=has_dead_letters,
+        committed_only=own.get(names.SHARE_ISOLATION_LEVEL) == "read_committed",
+        auto_offset_reset=own.get(names.SHARE_AUTO_OFFSET_RESET, "latest"),
+    )

@@ -1,0 +1,96 @@
+"""confluent-kafka's ShareConsumer on a cluster of three nodes."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+from confluent_kafka import AcknowledgeType, ShareConsumer
+
+from ottla.client import TransactionalProducer
+from ottla.testing import Cluster
+from tests.support.queue_commands import SECONDS_MAX, Queue, eventually
+
+SETTINGS = {
+    "group.share.min.heartbeat.interval.ms": 200,
+    "group.share.heartbeat.interval.ms": 200,
+    # Longer than any test waits, so that no expired lock hides a missing release.
+    "group.share.record.lock.duration.ms": 600_000,
+    "group.share.max.record.lock.duration.ms": 600_000,
+}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(3, settings=SETTINGS) as running:
+        yield running
+        assert not [node for node in running.node_ids if "Traceback" in running.log(node)]
+
+
+def worker(queue: Queue) -> closing[Any]:
+    consumer = ShareConsumer(
+        {
+            "bootstrap.servers": queue.bootstrap,
+            "group.id": queue.name,
+            "share.acknowledgement.mode": "explicit",
+            "fetch.wait.max.ms": 50,
+        }
+    )
+    consumer.subscribe([queue.name])
+    return closing(consumer)
+
+
+def work(
+    consumer: Any, count: int, decide: Callable[[int], Any] = lambda _: AcknowledgeType.ACCEPT
+) -> list[tuple[int, int]]:
+    """Acknowledge `count` deliveries. Return the offset and the delivery count of each."""
+    seen: list[tuple[int, int]] = []
+    deadline = time.monotonic() + SECONDS_MAX
+    while len(seen) < count:
+        assert time.monotonic() < deadline, seen
+        for record in consumer.poll(0.1):
+            assert record.error() is None
+            seen.append((record.offset(), record.delivery_count()))
+            consumer.acknowledge(record, decide(record.offset()))
+        assert not any(consumer.commit_sync().values())
+    return seen
+
+
+def test_only_a_released_record_returns_until_its_limit(cluster: Cluster) -> None:
+    queue = Queue(cluster.bootstrap, "outcomes")
+    queue.produce(3_000)
+    outcomes = {7: AcknowledgeType.RELEASE, 8: AcknowledgeType.REJECT}
+    with worker(queue) as consumer:
+        seen = work(consumer, 3_004, lambda offset: outcomes.get(offset, AcknowledgeType.ACCEPT))
+    assert set(seen) == {(offset, 1) for offset in range(3_000)} | {(7, n) for n in range(2, 6)}
+    assert queue.column("start_offset") == [3_000]
+
+
+def test_read_committed_delivers_no_aborted_record(cluster: Cluster) -> None:
+    queue = Queue(cluster.bootstrap, "committed")
+    queue.ottla("config set --group committed share.isolation.level=read_committed")
+    with TransactionalProducer(cluster.bootstrap, transactional_id="committed") as producer:
+        producer.init_transactions()
+        for end in (producer.commit, producer.abort) * 2:
+            producer.begin()
+            producer.send("committed", b"value")
+            producer.flush()
+            end()
+    with worker(queue) as consumer:
+        assert work(consumer, 2) == [(0, 1), (4, 1)]
+        eventually(lambda: (len(consumer.poll(0.1)), queue.column("lag")), (0, [0]))
+
+
+def test_a_new_leader_continues_with_the_stored_counts(cluster: Cluster) -> None:
+    queue = Queue(cluster.bootstrap, "failover")
+    queue.produce(4)
+    with queue.worker() as first:
+        for record in first.poll(SECONDS_MAX, 3):
+            (first.accept if record.offset == 1 else first.release)(record)
+        assert first.commit() == []
+    cluster.kill(cluster.leader("failover", 0))
+    with worker(queue) as consumer:
+        assert work(consumer, 3) == [(0, 2), (2, 2), (3, 1)]
