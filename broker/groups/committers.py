@@ -6,6 +6,7 @@
     classic               while it is Empty           in the group's generation
     consumer (KIP-848)    while it has no members     in the member's epoch, or in an older one if
                                                       it has had the partitions since (KIP-1251)
+    share (KIP-932)       GROUP_ID_NOT_FOUND          GROUP_ID_NOT_FOUND
 
 In a transaction, the producer need not be a member. Its producer epoch fences it, and so do the
 generation and member id if the request contains them (KIP-447). Of these errors, clients with
@@ -14,13 +15,9 @@ TxnOffsetCommit below 6 know only UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID and ILLE
 
 from __future__ import annotations
 
-from typing import Final
-
 from broker.groups.group import Group
 from broker.groups.requests import CommitRequest
 from ottla.core.errors import ErrorCode, ProtocolError
-
-_UNKNOWN_TO_OLD_CLIENTS: Final = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.STALE_MEMBER_EPOCH)
 
 
 def check_committer(
@@ -37,6 +34,7 @@ def check_committer(
         elif request.generation >= 0:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, "the group has no members")
     except ProtocolError as error:
-        if error.code in _UNKNOWN_TO_OLD_CLIENTS and request.is_old:
+        # Old clients join again on ILLEGAL_GENERATION. That would not help with a share group.
+        if request.is_old and (group is None or error.code is ErrorCode.STALE_MEMBER_EPOCH):
             raise ProtocolError(ErrorCode.ILLEGAL_GENERATION, error.message) from error
         raise

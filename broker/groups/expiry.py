@@ -4,6 +4,7 @@
     no group, only offsets          offsets.retention.minutes after the commit
     stable, protocol "consumer"     the same, for topics to which no member subscribes
     consumer group (KIP-848)        the same, for topics to which no member subscribes
+    share group (KIP-932)           never expires
     other states                    nothing expires
     commits with a retention time   after that time (OffsetCommit up to version 4)
 

@@ -27,11 +27,18 @@ from ottla.protocol.messages import (
     offset_commit_request,
     offset_delete_request,
     offset_fetch_request,
+    share_group_describe_request,
     sync_group_request,
 )
 from ottla.testing import Cluster
 from tests.support.apache_kafka import ApacheKafka
 from tests.support.consumer_driver import subscription
+from tests.support.share_group_requests import (
+    alter_starts,
+    delete_starts,
+    describe_starts,
+    share_beat,
+)
 
 pytestmark = pytest.mark.apache_kafka
 
@@ -47,6 +54,9 @@ KEYS = (
     ApiKey.OFFSET_DELETE,
     ApiKey.CONSUMER_GROUP_HEARTBEAT,
     ApiKey.CONSUMER_GROUP_DESCRIBE,
+    ApiKey.SHARE_GROUP_HEARTBEAT,
+    ApiKey.SHARE_GROUP_DESCRIBE,
+    *range(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, ApiKey.DELETE_SHARE_GROUP_OFFSETS + 1),
 )
 SPECS = {spec.request_type: spec for spec in map(api_spec, map(ApiKey, KEYS))}
 
@@ -54,6 +64,7 @@ OURS: dict[str, list[str]] = {
     # Kafka's GROUP_ID_NOT_FOUND ends Java's consumer; a member that is unknown joins again.
     "consumer: heartbeat to an unknown group": ["UNKNOWN_MEMBER_ID"],
     "consumer: heartbeat to a classic group": ["UNKNOWN_MEMBER_ID"],
+    "share: heartbeat to an unknown group": ["UNKNOWN_MEMBER_ID"],
 }
 
 
@@ -257,7 +268,50 @@ def a_consumer_group(broker: Broker) -> Iterator[tuple[str, list[str]]]:
     yield "leave again", broker.ask(1, step("consumers", "m", -1))
 
 
-STORIES = (unknown_groups, groups_without_members, a_classic_group, a_consumer_group)
+def a_share_group(broker: Broker) -> Iterator[tuple[str, list[str]]]:
+    def tools(group: str, state: str) -> Iterator[tuple[str, list[str]]]:
+        described = share_group_describe_request.ShareGroupDescribeRequest([group])
+        yield f"{state}: describe", broker.ask(1, described)
+        yield f"{state}: all offsets", broker.ask(1, describe_starts(group))
+        yield f"{state}: some offsets", broker.ask(1, describe_starts(group, t=[0], absent=[0]))
+        yield f"{state}: delete offsets", broker.ask(0, delete_starts(group, "t", "absent"))
+        yield f"{state}: alter", broker.ask(0, alter_starts(group, "t", {0: 0, 1: 0, 2: 0, 3: 0}))
+
+    yield "share: heartbeat to an unknown group", broker.ask(1, share_beat("shared", "m", 1))
+    yield from tools("shared", "unknown")
+    yield from tools("consumers", "consumer group")
+    broker.ask(9, commit("committed"))
+    for other in ("", "classic", "consumers", "committed"):
+        yield f"join {other!r}", broker.ask(1, share_beat(other, "m", 0, "t"))
+    yield "no member id", broker.ask(1, share_beat("shared", "", 0, "t"))
+    yield "no topics", broker.ask(1, share_beat("shared", "m", 0))
+    yield "rack", broker.ask(1, share_beat("shared", "m", 0, "t", rack=" "))
+    yield "join", broker.ask(1, share_beat("shared", "m", 0, "t"))
+    for member, epoch in (("m", 99), ("m", -2), ("x", 1)):
+        yield f"{member} in {epoch}", broker.ask(1, share_beat("shared", member, epoch))
+    yield "delete with a member", broker.ask(2, delete("shared"))
+    for state in ("stable", "empty"):
+        yield from tools("shared", state)
+        for version, request in (
+            (3, join("shared")),
+            (3, sync("shared", "m", 1)),
+            (4, beat("shared", "m", 1)),
+            (5, leave("shared", "m")),
+            (1, step("shared", "c", 0)),
+            (8, commit("shared")),
+            (9, commit("shared")),
+            (9, fetch("shared")),
+            (0, delete_offset("shared")),
+            (6, describe("shared")),
+            (1, describe_consumers("shared")),
+        ):
+            yield f"{state}: {type(request).__name__} {version}", broker.ask(version, request)
+        yield f"{state}: leave", broker.ask(1, share_beat("shared", "m", -1))
+    yield "delete", broker.ask(2, delete("shared"))
+    yield "delete again", broker.ask(2, delete("shared"))
+
+
+STORIES = (unknown_groups, groups_without_members, a_classic_group, a_consumer_group, a_share_group)
 
 
 def test_every_request_has_the_error_that_kafka_gives(tmp_path: Path) -> None:

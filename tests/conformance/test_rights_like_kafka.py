@@ -20,6 +20,7 @@ from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages.consumer_group_heartbeat_request import ConsumerGroupHeartbeatRequest
+from ottla.protocol.messages.delete_groups_request import DeleteGroupsRequest
 from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
 from tests.support.apache_kafka import ApacheKafka
 from tests.support.error_codes import error_codes
@@ -34,6 +35,7 @@ from tests.support.required_rights import (
     allowed_all_but,
 )
 from tests.support.secured_cluster import secured_cluster
+from tests.support.share_group_requests import share_beat
 from tests.support.willing_broker import GROUP, MEMBER, TOPIC
 
 pytestmark = pytest.mark.apache_kafka
@@ -57,6 +59,7 @@ SETTINGS = {
     ),
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "delegation.token.secret.key": "secret",
+    "group.share.assignment.interval.ms": "0",
     "super.users": "User:ANONYMOUS;User:broker",
 }
 WAIT_SECONDS_MAX = 30.0
@@ -75,6 +78,8 @@ class Server:
         self.admin = Admin(address, security=security)
         self._of_admin = _connect(*admin)
         self._client = client
+        self._kind = ApiKey.CONSUMER_GROUP_HEARTBEAT
+        """The heartbeat of the kind that the group has."""
 
     def close(self) -> None:
         self._of_admin.close()
@@ -82,21 +87,33 @@ class Server:
 
     def send(self, case: Case, acls: list[Acl]) -> set[int]:
         """The error codes that the client gets if only these entries exist."""
-        self._prepare()
+        self._prepare(case)
         self.admin.delete_acls([AclFilter()])
         self.admin.create_acls(acls)
         wait(lambda: set(self.admin.describe_acls()) == set(acls))
         with closing(_connect(*self._client)) as connection:
             return error_codes(ask(connection, case.key, case.version, case.message()))
 
-    def _prepare(self) -> None:
+    def _prepare(self, case: Case) -> None:
         """Topics are as before each request, and the group has a member with the topic."""
         topics = {topic.name for topic in self.admin.list_topics()}
         if TOPIC not in topics:
             self.admin.create_topic(TOPIC, partitions=1)
         if NEW_TOPIC in topics:
             self.admin.delete_topic(NEW_TOPIC)
+        is_share = "SHARE" in case.key.name
+        kind = ApiKey.SHARE_GROUP_HEARTBEAT if is_share else ApiKey.CONSUMER_GROUP_HEARTBEAT
+        if kind is not self._kind:
+            self._leave_group()
+            ask(self._of_admin, ApiKey.DELETE_GROUPS, 2, DeleteGroupsRequest([GROUP]))
+            self._kind = kind
         wait(self._join_group)
+        if case.key in (ApiKey.ALTER_SHARE_GROUP_OFFSETS, ApiKey.DELETE_SHARE_GROUP_OFFSETS):
+            self._leave_group()  # NON_EMPTY_GROUP would hide the errors of topics
+
+    def _leave_group(self) -> None:
+        heartbeat: Any = api_spec(self._kind).request_type
+        ask(self._of_admin, self._kind, 1, heartbeat(GROUP, MEMBER, -1))
 
     def _join_group(self) -> bool:
         find = FindCoordinatorRequest(key_type=0, coordinator_keys=[GROUP])
@@ -109,7 +126,9 @@ class Server:
             subscribed_topic_names=[TOPIC],
             topic_partitions=[],
         )
-        joined = ask(self._of_admin, ApiKey.CONSUMER_GROUP_HEARTBEAT, 1, joining)
+        if self._kind is ApiKey.SHARE_GROUP_HEARTBEAT:
+            joining = share_beat(GROUP, MEMBER, 0, TOPIC)
+        joined = ask(self._of_admin, self._kind, 1, joining)
         return joined.assignment is not None and bool(joined.assignment.topic_partitions)
 
 

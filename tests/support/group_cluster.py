@@ -13,6 +13,7 @@ from broker.coordinator.internal_topic import TOPIC
 from broker.groups.group_coordinator import GroupCoordinator
 from broker.groups.settings import GroupSettings
 from broker.replication.seams import LeadershipChange
+from broker.share_state.seams import ShareStates
 from controller.state import (
     BrokerRegistration,
     Endpoint,
@@ -35,7 +36,9 @@ OFFSETS_TOPIC_ID = bytes([9] * 16)
 class GroupCluster:
     """Broker 1 of three; it leads whatever a test lets it lead."""
 
-    def __init__(self, settings: GroupSettings = SETTINGS) -> None:
+    def __init__(
+        self, settings: GroupSettings = SETTINGS, share_states: ShareStates | None = None
+    ) -> None:
         self.clock = ManualClock(now_ms=1_000)
         self.metadata = MetadataCache()
         self.partitions = {index: MemoryPartition() for index in range(PARTITIONS)}
@@ -58,7 +61,13 @@ class GroupCluster:
                 )
             )
         self.groups = GroupCoordinator(
-            self, self.metadata, self, settings, self.clock, random.Random(1)
+            self,
+            self.metadata,
+            self,
+            settings,
+            self.clock,
+            random.Random(1),
+            share_states=share_states,
         )
 
     def apply(self, *records: Any) -> None:

@@ -35,13 +35,16 @@ async def call(
     *,
     listener: str = "",
     refused: tuple[str, ...] = (),
+    parts: dict[str, Any] | None = None,
 ) -> Any:
-    """The answer, encoded and decoded; waits for it."""
+    """The answer, encoded and decoded; waits for it. `parts` are further services."""
     spec = api_spec(handler.HANDLER.api_key)
     sent = cast(Any, spec.request_type).decode(request.encode(version), version)
     session = Session("c-1", listener or "CLIENTS", "127.0.0.1")
     context = RequestContext(handler.HANDLER.api_key, version, 1, "client", session)
-    answer = handler.handle(services_of(cluster, *refused), context, sent)
+    services = services_of(cluster, *refused)
+    vars(services).update(parts or {})
+    answer = handler.handle(services, context, sent)
     if inspect.isawaitable(answer):
         answer = await answer
     return cast(Any, spec.response_type).decode(answer.encode(version), version)
