@@ -48,6 +48,14 @@ class Kind(Enum):
     """A partition took no write for longer than its faults excuse."""
     GIVEN_UP = "given up"
     """A message was refused for good, or not taken within two minutes."""
+    UNDELIVERED = "undelivered"
+    """A share group did not deliver a record until it was accepted, rejected or past its limit."""
+    CAME_BACK = "came back"
+    """A share group delivered a record past its limit, or after it confirmed the record's end."""
+    COUNT_FELL = "delivery count fell"
+    """The count is lower than before, or has not risen after a confirmed release."""
+    UNEXPLAINED = "unexplained redelivery"
+    """A share group delivered a record again, and the history has no cause for it."""
 
 
 @dataclass(frozen=True, slots=True)
