@@ -9,7 +9,7 @@ from datetime import date
 from pathlib import Path
 
 from tests.conformance.compatibility.outcomes import Cell, read_known
-from tests.conformance.compatibility.program import build, load_clients, places
+from tests.conformance.compatibility.program import BuiltClient, build, load_clients, places
 from tests.conformance.compatibility.report import Column, made_text, page
 from tests.conformance.compatibility.run import TableRun, in_order
 from tests.conformance.compatibility.scenarios import SCENARIOS
@@ -34,6 +34,9 @@ def main() -> int:
     found = places(Path(jars) if jars else None)
     built = {}
     for name in chosen:
+        if programs[name].not_offered.keys() >= set(scenarios):
+            built[name] = BuiltClient(programs[name], programs[name].folder, found)
+            continue
         print(f"building {name}", flush=True)
         built[name] = build(programs[name], found)
     columns = [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 import hashlib
 import json
 import os
@@ -63,9 +64,13 @@ class ClientProgram:
                 tuple(said.get("include", ())),
                 tuple(tuple(command) for command in commands),
                 tuple(said["run"]),
-                said["scenarios"],
+                {
+                    scenario: reason
+                    for pattern, reason in said["scenarios"].items()
+                    for scenario in fnmatch.filter(SCENARIOS, pattern) or [pattern]
+                },
             )
-        except (OSError, ValueError, KeyError, TypeError) as error:
+        except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
             raise ClientError(f"{folder.name}/client.json: {error!r}") from error
         if unknown := set(program.not_offered) - set(SCENARIOS):
             raise ClientError(f"{folder.name}/client.json: no such scenario: {sorted(unknown)}")

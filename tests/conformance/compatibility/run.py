@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import itertools
+import sys
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
 
 from ottla.testing import Cluster
+from tests.conformance.compatibility import shares
 from tests.conformance.compatibility.cell import Verdict, run_cell
 from tests.conformance.compatibility.evidence import missing_evidence
 from tests.conformance.compatibility.outcomes import Cell, Key, Known, Outcome, cell_of
-from tests.conformance.compatibility.program import BuiltClient
-from tests.conformance.compatibility.scenarios import ALONE, SECURE
+from tests.conformance.compatibility.program import ROOT, BuiltClient
+from tests.conformance.compatibility.scenarios import ALONE, SECURE, SHARES
 from tests.conformance.compatibility.scene import Scene
 from tests.conformance.compatibility.secure_cluster import SecureCluster
 
@@ -23,7 +25,7 @@ AT_ONCE = 3
 
 def open_cluster() -> Cluster:
     """Three brokers; a topic that is gone does not come again because some client asks for it."""
-    return Cluster(brokers=3, settings={"auto.create.topics.enable": False})
+    return Cluster(brokers=3, settings={"auto.create.topics.enable": False, **shares.SETTINGS})
 
 
 class TableRun:
@@ -100,7 +102,7 @@ class TableRun:
         cluster = self._secure.cluster if is_secure else self._open
         variables = self._secure.admit(prefix) if is_secure else {}
         scene = Scene(cluster, prefix, may_kill=scenario in ALONE)
-        command = built.command(scenario, cluster.bootstrap, prefix)
+        command = command_of(built, scenario, cluster.bootstrap, prefix)
         try:
             verdict = run_cell(command, built.folder, scene, variables=variables)
             if verdict.passed and (lack := missing_evidence(scenario, scene)):
@@ -110,6 +112,14 @@ class TableRun:
                 scene.recover()
             scene.clean()
         return cell_of(key, verdict, self._known)
+
+
+def command_of(built: BuiltClient, scenario: str, bootstrap: str, prefix: str) -> list[str]:
+    """The command of the process that prints the verdict of a cell."""
+    if scenario not in SHARES:
+        return built.command(scenario, bootstrap, prefix)
+    director = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-m", shares.__name__]
+    return [*director, scenario, bootstrap, prefix, *built.command("shares", bootstrap, prefix)]
 
 
 def in_order(clients: Sequence[str], scenarios: Sequence[str]) -> list[Key]:

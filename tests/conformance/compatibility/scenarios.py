@@ -10,6 +10,15 @@ ALONE = frozenset({"leader-killed", "streams-exactly-once"})
 SECURE = ("sasl-scram", "sasl-oauthbearer", "refused-topic", "refused-group")
 """Those that run on the cluster with access control."""
 
+SHARES = (
+    "share-workers",
+    "share-release",
+    "share-renew",
+    "share-record-limit",
+    "share-read-committed",
+)
+"""Those that shares.py directs."""
+
 SCENARIOS = (
     *(f"compression-{codec}" for codec in CODECS),
     "keyed",
@@ -25,6 +34,7 @@ SCENARIOS = (
     "topic-recreated",
     "group-protocol-classic",
     "group-protocol-consumer",
+    *SHARES,
     *SECURE,
     "leader-killed",
     "streams-exactly-once",

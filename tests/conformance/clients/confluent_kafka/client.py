@@ -14,6 +14,7 @@ from confluent_kafka.admin._config import AlterConfigOpType, ConfigEntry, Config
 from confluent_kafka.admin._resource import ResourceType
 from confluent_kafka.cimpl import NewPartitions, NewTopic
 
+from tests.conformance.clients.confluent_kafka import shares
 from tests.conformance.clients.shared.python.contract import expect
 from tests.conformance.clients.shared.python.driver import (
     Consumer,
@@ -310,4 +311,6 @@ class ConfluentDriver:
 
 
 if __name__ == "__main__":
+    if sys.argv[1] == "shares":
+        shares.serve(*sys.argv[2:])
     sys.exit(main(ConfluentDriver))

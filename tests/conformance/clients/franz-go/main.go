@@ -35,6 +35,7 @@ func main() {
 		"topic-recreated":              topicRecreated,
 		"group-protocol-classic":       groupProtocol(false),
 		"group-protocol-consumer":      groupProtocol(true),
+		"shares":                       shares,
 		"sasl-scram":                   access.Scram,
 		"sasl-oauthbearer":             access.Oauthbearer,
 		"refused-topic":                access.RefusedTopic,

@@ -5,6 +5,9 @@ public final class Program {
     public static void main(String[] arguments) {
         String scenario = arguments[0];
         Clients clients = new Clients(arguments[1], arguments[2]);
+        if (scenario.equals("shares")) {
+            new Shares(clients).serve();
+        }
         int code = Contract.giveVerdict(() -> run(scenario, clients));
         // Threads of clients that a failed scenario left open do not hold it up.
         Runtime.getRuntime().halt(code);
