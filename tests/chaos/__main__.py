@@ -30,12 +30,14 @@ from tests.chaos.hosts import (
 )
 from tests.chaos.namespaces import CLIENTS, Network, missing_tools
 from tests.chaos.overload import busy_cores
-from tests.chaos.report import Result, summary, table, write_history
+from tests.chaos.report import Result, summary, table, write_history, write_share_history
 from tests.chaos.secure import Security, secure_cluster
+from tests.chaos.shares.load import SHARE_SETTINGS
 
 LONG_SECONDS_MIN = 240.0
 """Shorter campaigns leave out the fault that holds half a minute."""
 BROKERS = 3
+_SETTINGS = SETTINGS | SHARE_SETTINGS
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +142,7 @@ def _run_hosted(folder: Path, plan: Plan, say: Callable[[str], None]) -> Result:
         network.enter(CLIENTS)
         clock = "clock jump" in plan.kinds
         security = _security(network, folder) if plan.secure else None
-        settings = {**SETTINGS, **({} if security is None else security.settings)}
+        settings = {**_SETTINGS, **({} if security is None else security.settings)}
         with HostedCluster(network, folder, settings, jumping_clock=clock) as cluster:
             if security is not None:
                 security.add_user(cluster.bootstrap)
@@ -158,9 +160,9 @@ def _security(network: Network, folder: Path) -> Security:
 
 def _run_on_loopback(folder: Path, plan: Plan, say: Callable[[str], None]) -> Result:
     if plan.secure:
-        with secure_cluster(folder, SETTINGS) as (cluster, security):
+        with secure_cluster(folder, _SETTINGS) as (cluster, security):
             return _run(cluster, security, folder, plan, say)
-    with Cluster(brokers=BROKERS, directory=folder / "cluster", settings=SETTINGS) as cluster:
+    with Cluster(brokers=BROKERS, directory=folder / "cluster", settings=_SETTINGS) as cluster:
         return _run(cluster, None, folder, plan, say)
 
 
@@ -174,7 +176,7 @@ def _run(
 ) -> Result:
     connect = None if security is None else security.client
     campaign = Campaign(
-        cluster, plan.seed, churn=plan.churn, network=network, connect=connect, say=say
+        cluster, plan.seed, churn=plan.churn, shares=True, network=network, connect=connect, say=say
     )
     with security or contextlib.nullcontext(), busy_cores(plan.load):
         result = campaign.run(plan.seconds, plan.kinds, plan.rounds_max)
@@ -185,6 +187,8 @@ def _run(
     topics = list(campaign.topics.values())
     injuries = campaign.driver.injuries
     write_history(folder / "history", topics, campaign.group.history, injuries, result)
+    if campaign.shares is not None:
+        write_share_history(folder / "history" / "shares.txt", campaign.shares.history)
     return result
 
 

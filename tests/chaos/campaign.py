@@ -6,6 +6,7 @@ be whole again within a bound:
     no node ended that was not killed, no log holds a traceback
     every partition has a leader and its whole ISR, no broker is fenced
     every key of every producer was written again, and the group and the readers read on
+    the share group has acknowledged records of every partition again
 
 At the end, after a quiet time, the history of every send, read and commit is judged (checker.py,
 availability.py) against what another client reads, and the replicas on the disks of the stopped
@@ -31,7 +32,7 @@ from ottla.core.errors import OttlaError
 from ottla.local.plan import SettingValue
 from ottla.testing import Cluster
 from tests.chaos.availability import gaps
-from tests.chaos.checker import Kind, Violation, check_group, check_topic
+from tests.chaos.checker import Final, Kind, Violation, check_group, check_topic
 from tests.chaos.churn import TopicChurn
 from tests.chaos.clients import Producer, Reader, read_to_the_end, wait_read
 from tests.chaos.driver import Driver
@@ -44,6 +45,7 @@ from tests.chaos.replicas import compare, verify
 from tests.chaos.report import Result, rows_of, told_by_logs
 from tests.chaos.scene import Scene
 from tests.chaos.schedule import rounds
+from tests.chaos.shares.load import SHARE_TOPIC, ShareLoad
 
 SETTINGS: dict[str, SettingValue] = {
     # The ISR shrinks while a fault holds, not only after most of them are healed.
@@ -75,11 +77,13 @@ class Campaign:
         seed: int,
         *,
         churn: bool = True,
+        shares: bool = False,
         network: Network | None = None,
         connect: Mapping[str, str] | None = None,
         say: Callable[[str], None],
     ) -> None:
-        """`connect` holds the settings with which the clients of the load reach the cluster."""
+        """`connect` holds the settings with which the clients of the load reach the cluster.
+        With `shares`, the load includes a share group, and the cluster needs SHARE_SETTINGS."""
         self.topics = {
             name: TopicHistory(name, partitions, once)
             for name, partitions, once in (
@@ -103,6 +107,10 @@ class Campaign:
         self.driver = Driver(self._scene, say)
         self._churn = TopicChurn(cluster.bootstrap, seed) if churn else None
         self.group = Group(cluster.bootstrap, self.topics, MEMBERS, connect=self._connect)
+        self.shares: ShareLoad | None = None
+        if shares:
+            log = cluster.directory / "workers.log"
+            self.shares = ShareLoad(cluster.bootstrap, self.topics[SHARE_TOPIC], self._connect, log)
         self._followed = [*READERS, READER]
         """Readers that have to see every record."""
         self._producers: list[Producer] = []
@@ -183,6 +191,8 @@ class Campaign:
         for start in [c.start for c in self._producers] + [c.start for c in self._readers]:
             start()
         self.group.start()
+        if self.shares is not None:
+            self.shares.start()
         if self._churn is not None:
             self._churn.start()
 
@@ -199,6 +209,7 @@ class Campaign:
         """Wait until everything is whole; the seconds that took."""
         began_at = time.monotonic()
         self._wait_in_sync(after)
+        in_sync_at = time.monotonic()
         marks = [producer.mark() for producer in self._producers]
         self._wait(WRITTEN_SECONDS_MAX, lambda: all(mark() for mark in marks), f"writes {after}")
         behind = wait_read(
@@ -206,6 +217,10 @@ class Campaign:
         )
         if behind is not None:
             raise Failure(f"after {after} {behind}")
+        if (shares := self.shares) is not None:
+            what = f"the share group works after {after}"
+            self._wait(READ_SECONDS_MAX, lambda: not shares.idle_partitions(in_sync_at), what)
+            shares.observe_leaders()
         for node in self._cluster.node_ids:
             if "Traceback" in self._cluster.log(node):
                 raise Failure(f"after {after} node {node} has a traceback in its log")
@@ -240,12 +255,17 @@ class Campaign:
             for topic in topics:
                 final = asyncio.run(read_to_the_end(self._cluster.bootstrap, topic.name))
                 result.violations += check_topic(topic, final)
+                if self.shares is not None and topic.name == SHARE_TOPIC:
+                    self._judge_shares(self.shares, final, result)
             if behind is not None:
                 result.failure = result.failure or behind
             if result.failure is None:
                 self._compare_replicas(result)
         except (OttlaError, TimeoutError, AssertionError) as error:
             result.failure = result.failure or f"the end could not be read: {error!r}"
+        finally:
+            if self.shares is not None:
+                self.shares.close()
         result.violations += check_group(self.group.history)
         times = self._times()
         # A client of librdkafka's defaults waits a minute for a broker that is silent, and tells
@@ -275,6 +295,15 @@ class Campaign:
         if self._churn is not None:
             result.topics_churned = self._churn.changes
         result.logs = told_by_logs([self._cluster.log(n) for n in self._cluster.node_ids])
+
+    def _judge_shares(self, shares: ShareLoad, final: Final, result: Result) -> None:
+        behind = shares.drain(final, READ_SECONDS_MAX * self._slack())
+        shares.close()
+        slack = min(SLACK_MAX, self._load_max)
+        result.shares, violations = shares.judge(final, self.driver.injuries, slack)
+        result.violations += violations
+        result.workers_killed = len(shares.history.kills)
+        result.failure = result.failure or behind
 
     def _finish_readers(self) -> None:
         for reader in self._readers:

@@ -27,6 +27,7 @@ from tests.chaos.hosts import JUMPING_CLOCK
 from tests.chaos.namespaces import CLIENTS, Drop, cut_between, cut_off, lossy
 from tests.chaos.scene import NotNow, Scene
 from tests.chaos.schedule import KindPlan
+from tests.chaos.shares.load import SHARE_GROUP, SHARE_TOPIC
 
 RESTART_SECONDS_MAX = 60.0
 POLL_SECONDS = 0.1
@@ -57,9 +58,10 @@ class Kind:
     stops: bool = False
     alone: bool = False
     needs: str = ""
+    early: bool = False
 
     def plan(self, name: str) -> KindPlan:
-        return KindPlan(name, self.hold_seconds, self.alone)
+        return KindPlan(name, self.hold_seconds, self.alone, self.early)
 
 
 # Processes
@@ -92,6 +94,18 @@ def kill_controller(scene: Scene, rng: random.Random, seconds: float) -> Steps:
 
 def kill_leading_controller(scene: Scene, rng: random.Random, seconds: float) -> Steps:
     return _kill(scene, scene.leading_controller(rng), seconds, ", controller and leader")
+
+
+def kill_share_leader(scene: Scene, rng: random.Random, seconds: float) -> Steps:
+    return _kill(scene, scene.leader(rng, SHARE_TOPIC), seconds)
+
+
+def kill_group_coordinator(scene: Scene, rng: random.Random, seconds: float) -> Steps:
+    return _kill(scene, scene.group_coordinator(rng, SHARE_GROUP), seconds)
+
+
+def kill_share_coordinator(scene: Scene, rng: random.Random, seconds: float) -> Steps:
+    return _kill(scene, scene.share_coordinator(rng, SHARE_GROUP, SHARE_TOPIC), seconds)
 
 
 def kill_two(scene: Scene, rng: random.Random, seconds: float) -> Steps:
@@ -312,6 +326,9 @@ KINDS: dict[str, Kind] = {
     "kill follower": Kind(kill_follower, (0.0, 6.0), 10),
     "kill controller": Kind(kill_controller, (0.0, 6.0), 10),
     "kill controller+leader": Kind(kill_leading_controller, (0.0, 6.0), 10),
+    "kill share leader": Kind(kill_share_leader, (0.0, 6.0), 10, early=True),
+    "kill group coordinator": Kind(kill_group_coordinator, (0.0, 6.0), 10, early=True),
+    "kill share coordinator": Kind(kill_share_coordinator, (0.0, 6.0), 10, early=True),
     "kill two": Kind(kill_two, (0.0, 4.0), 20),
     "kill all": Kind(kill_all, (0.0, 3.0), 20),
     "kill again": Kind(kill_again, (0.0, 3.0), 10),

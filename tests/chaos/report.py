@@ -24,6 +24,8 @@ from tests.chaos.history import (
     key_and_number,
 )
 from tests.chaos.overload import expired_leases
+from tests.chaos.shares.checker import Account
+from tests.chaos.shares.history import ShareHistory
 
 
 @dataclass
@@ -57,6 +59,8 @@ class Result:
     load: float = 1.0
     fenced_unharmed: int = 0
     """How often the lease of a broker expired although no fault concerned the broker."""
+    shares: Account | None = None
+    workers_killed: int = 0
     rows: dict[str, Row] = field(default_factory=dict)
     violations: list[Violation] = field(default_factory=list)
     failure: str | None = None
@@ -128,6 +132,8 @@ def summary(result: Result) -> str:
         f"{result.load:.1f} a core",
         f"{result.logs}; {result.fenced_unharmed} times a broker was fenced without a fault",
     ]
+    if result.shares is not None:
+        lines.append(f"share group, {result.workers_killed} workers killed: {result.shares}")
     if result.is_clean:
         lines.append("nothing lost, moved, duplicated, reordered, phantom or unavailable too long")
     counts = Counter(violation.kind for violation in result.violations)
@@ -149,6 +155,15 @@ def told_by_logs(logs: Sequence[str]) -> str:
         f"{expired_leases(logs).total()} times by lease; "
         f"{len(stalls)} stalls of a loop, the longest {max(stalls, default=0)} ms"
     )
+
+
+def write_share_history(file: Path, history: ShareHistory) -> None:
+    with file.open("w") as lines:
+        lines.writelines(f"{at:.3f} {worker} killed\n" for worker, at in history.kills.items())
+        lines.writelines(
+            f"new leader of {index}: {when}\n" for index, when in history.leader_changes
+        )
+        lines.writelines(f"{d.position[0]}@{d.position[1]} {d}\n" for d in history.deliveries)
 
 
 def write_history(

@@ -9,6 +9,8 @@ from pathlib import Path
 
 from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
+from ottla.core.hashing import coordinator_partition
+from ottla.core.identifiers import uuid_text
 from ottla.local.health import brokers_seen
 from ottla.testing import Cluster
 from tests.chaos.history import Place
@@ -58,9 +60,9 @@ class Scene:
     def nodes(self) -> list[int]:
         return self.cluster.node_ids
 
-    def leader(self, rng: random.Random) -> int:
+    def leader(self, rng: random.Random, topic: str | None = None) -> int:
         """Who leads a partition that the dice choose; anyone when nobody says."""
-        topic, partition = self._place(rng)
+        topic, partition = self._place(rng, topic)
         return self._ask(
             lambda admin: admin.describe_topic(topic).partitions[partition].leader_id, rng
         )
@@ -84,6 +86,19 @@ class Scene:
         if controller not in leads and len(leads) > 1:
             raise NotNow(f"node {controller} controls and leads nothing of {topic}")
         return controller
+
+    def group_coordinator(self, rng: random.Random, group: str) -> int:
+        return self._ask(lambda admin: _coordinator(admin, "__consumer_offsets", group), rng)
+
+    def share_coordinator(self, rng: random.Random, group: str, topic: str) -> int:
+        """The broker that stores the group's state of a partition that the dice choose."""
+        _, partition = self._place(rng, topic)
+
+        def find(admin: Admin) -> int | None:
+            topic_id = uuid_text(admin.describe_topic(topic).topic_id)
+            return _coordinator(admin, "__share_group_state", f"{group}:{topic_id}:{partition}")
+
+        return self._ask(find, rng)
 
     def anyone(self, rng: random.Random) -> int:
         return rng.choice(self.nodes)
@@ -129,8 +144,8 @@ class Scene:
             brokers = admin.describe_cluster().brokers
         return node not in {b.broker_id for b in brokers if not b.fenced}
 
-    def _place(self, rng: random.Random) -> Place:
-        topic = rng.choice(sorted(self._partitions))
+    def _place(self, rng: random.Random, topic: str | None = None) -> Place:
+        topic = topic or rng.choice(sorted(self._partitions))
         return topic, rng.randrange(self._partitions[topic])
 
     def _ask(self, question: Callable[[Admin], int | None], rng: random.Random) -> int:
@@ -146,3 +161,8 @@ class Scene:
                 return answer
             time.sleep(0.1)
         return other
+
+
+def _coordinator(admin: Admin, topic: str, key: str) -> int | None:
+    partitions = admin.describe_topic(topic).partitions
+    return partitions[coordinator_partition(key, len(partitions))].leader_id

@@ -22,6 +22,8 @@ class KindPlan:
     name: str
     hold_seconds: tuple[float, float]
     alone: bool = False
+    early: bool = False
+    """Dealt before the other kinds, so that a short campaign has it too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +47,7 @@ def rounds(seed: int, kinds: Sequence[KindPlan]) -> Iterator[tuple[Step, ...]]:
         dealt: list[KindPlan] = []
         while len(dealt) < wanted:
             if not deck:
-                deck = rng.sample(list(kinds), len(kinds))
+                deck = sorted(rng.sample(list(kinds), len(kinds)), key=lambda kind: kind.early)
             if deck[-1].alone and dealt:
                 break
             dealt.append(deck.pop())

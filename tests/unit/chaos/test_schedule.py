@@ -41,3 +41,9 @@ def test_faults_hold_as_long_as_their_kind_says_and_have_dice_of_their_own() -> 
 
 def test_the_first_fault_of_a_round_begins_it() -> None:
     assert all(steps[0].after_seconds == 0.0 for steps in take(8, 100))
+
+
+def test_early_kinds_are_dealt_first() -> None:
+    early = {name for name, kind in KINDS.items() if kind.early}
+    dealt = (step.kind for steps in rounds(5, PLANS) for step in steps)
+    assert {next(dealt) for _ in early} == early != set()
