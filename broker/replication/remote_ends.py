@@ -6,6 +6,8 @@ misses. After the page is made, each leader gets one call for its partitions, an
 the result. The bounds are therefore as old as the time between two scrapes. If a leader does not
 respond, its last report stays. No call is made if nobody scrapes, or if this broker has a replica
 of every partition.
+
+A request that needs current bounds calls `ask`, which does not use these reports.
 """
 
 from __future__ import annotations
