@@ -1,4 +1,4 @@
-"""The same group requests, good and bad, to Apache Kafka and to Ottla: the same errors."""
+"""The same requests about groups and nodes, good and bad, get the same errors as from Kafka."""
 
 from __future__ import annotations
 
@@ -16,19 +16,24 @@ from ottla.client.options import ClientOptions
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages import (
+    api_versions_request,
     consumer_group_describe_request,
     consumer_group_heartbeat_request,
     delete_groups_request,
     describe_groups_request,
     find_coordinator_request,
     heartbeat_request,
+    init_producer_id_request,
     join_group_request,
     leave_group_request,
+    metadata_request,
     offset_commit_request,
     offset_delete_request,
     offset_fetch_request,
     share_group_describe_request,
     sync_group_request,
+    txn_offset_commit_request,
+    unregister_controller_request,
 )
 from ottla.testing import Cluster
 from tests.support.apache_kafka import ApacheKafka
@@ -50,6 +55,11 @@ PASSING = {
 }
 KEYS = (
     *range(ApiKey.OFFSET_COMMIT, ApiKey.DESCRIBE_GROUPS + 1),
+    ApiKey.METADATA,
+    ApiKey.API_VERSIONS,
+    ApiKey.INIT_PRODUCER_ID,
+    ApiKey.TXN_OFFSET_COMMIT,
+    ApiKey.UNREGISTER_CONTROLLER,
     ApiKey.DELETE_GROUPS,
     ApiKey.OFFSET_DELETE,
     ApiKey.CONSUMER_GROUP_HEARTBEAT,
@@ -182,7 +192,8 @@ def unknown_groups(broker: Broker) -> Iterator[tuple[str, list[str]]]:
     yield "sync", broker.ask(3, sync("none", "m", 1))
     yield "leave", broker.ask(5, leave("none", "m"))
     yield "member joins", broker.ask(5, join("none", "m"))
-    yield "delete", broker.ask(2, delete("none"))
+    for version in (2, 3):
+        yield f"delete, {version}", broker.ask(version, delete("none"))
     yield "delete offset", broker.ask(0, delete_offset("none"))
     yield "describe, old", broker.ask(5, describe("none"))
     yield "describe", broker.ask(6, describe("none"))
@@ -311,7 +322,54 @@ def a_share_group(broker: Broker) -> Iterator[tuple[str, list[str]]]:
     yield "delete again", broker.ask(2, delete("shared"))
 
 
-STORIES = (unknown_groups, groups_without_members, a_classic_group, a_consumer_group, a_share_group)
+def offsets_in_a_transaction(broker: Broker) -> Iterator[tuple[str, list[str]]]:
+    broker.ask(12, metadata_request.MetadataRequest(topics=None))
+    known = next(one.topic_id for one in broker.last.topics if one.name == "t")
+    broker.ask(3, find_coordinator_request.FindCoordinatorRequest(key="tx", key_type=1))
+    broker.ask(5, init_producer_id_request.InitProducerIdRequest("tx", 60_000))
+    producer = broker.last.producer_id, broker.last.producer_epoch
+    broker.ask(1, step("exact", "m", 0))
+    epoch = broker.last.member_epoch
+    m = txn_offset_commit_request
+    for name, (group, member, member_epoch, topic_id, index) in {
+        "member": ("exact", "m", epoch, known, 0),
+        "other epoch": ("exact", "m", epoch + 1, known, 0),
+        "unknown member": ("exact", "x", epoch, known, 0),
+        "unknown group": ("nobody", "m", epoch, known, 0),
+        "unknown topic id": ("exact", "m", epoch, b"x" * 16, 0),
+        "unknown partition": ("exact", "m", epoch, known, 9),
+    }.items():
+        partitions = [m.TxnOffsetCommitRequestPartition(index, 5)]
+        topics = [m.TxnOffsetCommitRequestTopic("t", partitions, topic_id)]
+        request = m.TxnOffsetCommitRequest(
+            "tx", group, *producer, member_epoch, member, None, topics
+        )
+        for version in (5, 6):
+            yield f"{name}, {version}", broker.ask(version, request)
+        assert broker.last.topics[0].topic_id == topic_id
+
+
+def ids_of_nodes(broker: Broker) -> Iterator[tuple[str, list[str]]]:
+    broker.ask(12, metadata_request.MetadataRequest(topics=[]))
+    clusters = {"this": broker.last.cluster_id, "another": "other", "no": None}
+    nodes = {"this": broker.last.brokers[0].node_id, "another": 77, "no": -1}
+    for node, node_id in nodes.items():
+        unregister = unregister_controller_request.UnregisterControllerRequest(node_id)
+        yield f"unregister {node} controller", broker.ask(0, unregister)
+        for cluster, cluster_id in clusters.items():
+            request = api_versions_request.ApiVersionsRequest("test", "1", cluster_id, node_id)
+            yield f"expect {node} node of {cluster} cluster", broker.ask(5, request)
+
+
+STORIES = (
+    unknown_groups,
+    groups_without_members,
+    a_classic_group,
+    a_consumer_group,
+    a_share_group,
+    offsets_in_a_transaction,
+    ids_of_nodes,
+)
 
 
 def test_every_request_has_the_error_that_kafka_gives(tmp_path: Path) -> None:

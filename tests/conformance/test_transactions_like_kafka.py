@@ -54,11 +54,8 @@ def departs(step: Step, state: object) -> bool:
     """Where Ottla answers otherwise on purpose.
 
     A producer that was replaced does not abort the transaction of its successor
-    (broker/transactions/producer.py). The commit of an aborted transaction is refused as from Kafka
-    4.3.2 on (broker/transactions/end.py).
+    (broker/transactions/producer.py).
     """
-    if step.kind == "end":
-        return step.commit and bool(step.behind) and state == "CompleteAbort"
     return step.kind == "init" and bool(step.behind) and state == "Ongoing"
 
 

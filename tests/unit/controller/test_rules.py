@@ -44,7 +44,9 @@ def test_a_cluster_without_a_record_of_its_level_is_of_the_first_release() -> No
         ("broker", "", "num.io.threads", "8"),
         ("broker", "", "log.local.retention.ms", "-2"),
         ("broker", "1", "log.cleanup.policy", ""),
-        ("group", "g", "share.auto.offset.reset", "latest"),
+        ("group", "g", "share.auto.offset.reset", "earliest"),
+        ("group", "g", "errors.deadletterqueue.topic.name", "dlq.g"),
+        ("topic", "t", "errors.deadletterqueue.group.enable", "true"),
     ],
 )
 def test_settings_that_the_first_release_refused_are_accepted_at_a_later_level_alone(
