@@ -114,7 +114,10 @@ class Poll:
                 else:
                     entry.awaited_round = partition.stored.request_round()
             elif partition.stored.confirmed_ms <= confirmed_ms_min:
-                entry.awaited_round = partition.stored.request_round()
+                next_round = partition.stored.request_round()
+                # If a slow member awaited a new round with each fetch, it would receive only the
+                # partitions that its own acknowledgements confirm.
+                entry.awaited_round = entry.awaited_round or next_round
             if partition is not None:
                 self._open[partition] = entry
             if not left:
@@ -126,7 +129,7 @@ class Poll:
             self._request.check_topic(entry.key.topic_id)
 
     def _is_confirmed(self, partition: SharePartition) -> bool:
-        return partition.stored.confirmed_round >= self._open[partition].awaited_round
+        return partition.stored.confirmed_round >= (self._open[partition].awaited_round or 1)
 
     def _visit_all(self) -> None:
         for partition in self._open:
@@ -148,6 +151,7 @@ class Poll:
             self._check_topic(entry)
             if not self._is_confirmed(partition):
                 return
+            entry.awaited_round = None
             if self._min_bytes > 1:
                 self._sizes[partition] = partition.available_bytes(self._min_bytes)
                 return

@@ -44,7 +44,7 @@ class SessionPartition:
 
     key: ShareKey
     partition: SharePartition | None = None
-    awaited_round: int = 0
+    awaited_round: int | None = None
     """The member receives no records until this round of the stored state has succeeded."""
     must_report: bool = True
     """Whether the next response names the partition even without records: it is new, or failed."""
@@ -111,7 +111,9 @@ class ShareSessions:
                 f"expected share session epoch {session.next_session_epoch}, not {session_epoch}",
             )
         partitions = {} if session_epoch == OPENING_EPOCH else session.partitions
-        new = {key: SessionPartition(key) for key in added if key not in partitions}
+        group_id = session.member.group_id  # one copy for all keys: it may have 32 KiB
+        keys = [key._replace(group_id=group_id) for key in added if key not in partitions]
+        new = {key: SessionPartition(key) for key in keys}
         if new or forgotten:
             partitions = partitions | new
             for key in forgotten:

@@ -92,9 +92,11 @@ class StoredState:
                 continue
             self.confirmed_round, self.confirmed_ms = self._round, self._clock.now_ms()
             stored, self._in_this_round = self._in_this_round, []
-            user.on_confirmed()  # first, so that fetches that wait already keep their turn
-            for on_stored in stored:
-                on_stored(None)
+            try:
+                user.on_confirmed()  # first, so that fetches that wait already keep their turn
+            finally:
+                for on_stored in stored:
+                    on_stored(None)
             await self._is_wanted.wait()
 
     async def _load_or_write(self, user: StateUser) -> None:
