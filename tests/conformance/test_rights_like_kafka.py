@@ -27,6 +27,7 @@ from tests.support.error_codes import error_codes
 from tests.support.required_rights import (
     MISSING,
     NEW_TOPIC,
+    SHARE_OPENING,
     SUFFICIENT,
     Case,
     Need,
@@ -92,7 +93,11 @@ class Server:
         self.admin.create_acls(acls)
         wait(lambda: set(self.admin.describe_acls()) == set(acls))
         with closing(_connect(*self._client)) as connection:
-            return error_codes(ask(connection, case.key, case.version, case.message()))
+            topic_id = b""
+            if case.in_share_session:
+                topic_id = self.admin.describe_topic(TOPIC).topic_id
+                ask(connection, *SHARE_OPENING)
+            return error_codes(ask(connection, case.key, case.version, case.message(topic_id)))
 
     def _prepare(self, case: Case) -> None:
         """Topics are as before each request, and the group has a member with the topic."""

@@ -22,6 +22,7 @@ from ottla.core.acls import (
 )
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
+from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
 from ottla.record.build import build_batch
 from tests.property.protocol_trees import SCHEMAS, build
 from tests.support.willing_broker import GROUP, MEMBER, OWNER, TOKEN, TOPIC, TRANSACTION
@@ -53,10 +54,15 @@ class Case:
     needs: tuple[Need, ...]
     code: ErrorCode = ErrorCode.NONE
     """What a client with all rights gets."""
+    in_share_session: bool = False
+    """The request follows `SHARE_OPENING`, and names its topic by id."""
 
-    def message(self) -> Any:
+    def message(self, topic_id: bytes = b"") -> Any:
         schema = SCHEMAS[api_spec(self.key).request_type.__name__]
-        return build(schema, schema.root, {"timeout_ms": 10_000, **self.request})
+        message = build(schema, schema.root, {"timeout_ms": 10_000, **self.request})
+        if self.in_share_session:
+            message.topics[0].topic_id = topic_id
+        return message
 
 
 def topic(operation: Operation, *others: Right, name: str = TOPIC) -> Need:
@@ -128,6 +134,13 @@ _ANY_ACL: Final = {
     "host_filter": None,
     "operation": 1,
     "permission_type": 1,
+}
+SHARE_OPENING: Final = (ApiKey.SHARE_FETCH, 2, ShareFetchRequest(GROUP, MEMBER, 0))
+_ACCEPTED: Final = {
+    "group_id": GROUP,
+    "member_id": MEMBER,
+    "share_session_epoch": 1,
+    "topics": [{"partitions": [{"acknowledgement_batches": [{"acknowledge_types": [1]}]}]}],
 }
 
 Op = Operation
@@ -464,6 +477,17 @@ CASES: Final = (
         0,
         {"group_id": GROUP, "topics": [{"topic_name": TOPIC}]},
         (group(Op.DELETE), topic(Op.READ)),
+    ),
+    *(
+        Case(
+            key,
+            2,
+            _ACCEPTED,
+            (group(Op.READ), topic(Op.READ)),
+            ErrorCode.INVALID_RECORD_STATE,
+            in_share_session=True,
+        )
+        for key in (ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE)
     ),
     Case(ApiKey.LIST_CONFIG_RESOURCES, 1, {}, (cluster(Op.DESCRIBE_CONFIGS),)),
     Case(

@@ -28,10 +28,12 @@ from broker.groups.share.stored import StoredCurrent, StoredMember
 from broker.groups.stored import CommittedOffset
 from broker.groups.topics_view import TopicsView
 from broker.share_state.seams import ShareKey, ShareState
+from broker.shares.opening import Shares
 from broker.transactions.requests import ProducerIdentity, TransactionListing
 from broker.transactions.states import TransactionState
 from broker.transactions.stored import StoredTransaction
 from controller.generated import control_pb2 as pb
+from controller.rules import LEVEL_MAX, RULES_FEATURE
 from controller.state import DelegationToken
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
@@ -111,6 +113,17 @@ def make_willing(world: World) -> list[str]:
     services.transactions = _transactions(changed)
     services.share_coordinator = SimpleNamespace(
         topic=services.groups.topic, partition_of=services.groups.partition_of
+    )
+    world.state.features[RULES_FEATURE] = LEVEL_MAX
+    world.metadata.subscribe = lambda listener: None
+    no_dead_letters: Any = SimpleNamespace(is_enabled=lambda group_id: False)
+    services.shares = Shares(
+        services.replicas,
+        services.metadata,
+        services.share_states,
+        no_dead_letters,
+        services.settings.shares,
+        world.clock,
     )
     services.admissions = SimpleNamespace(
         append=lambda partition, batch, *_: partition.append(batch, acks=-1), verifies=True

@@ -24,6 +24,7 @@ from tests.support.error_codes import error_codes
 from tests.support.required_rights import (
     CASES,
     MISSING,
+    SHARE_OPENING,
     SUFFICIENT,
     Case,
     Need,
@@ -36,7 +37,10 @@ from tests.unit.broker.handlers.conftest import World
 
 CLIENT = "User:client"
 OF_THE_TOPIC = [
-    one for one in MISSING if one.values[1].rights[0][1:] == (ResourceType.TOPIC, TOPIC)
+    one
+    for one in MISSING
+    if one.values[1].rights[0][1:] == (ResourceType.TOPIC, TOPIC)
+    and not one.values[0].in_share_session
 ]
 
 
@@ -44,6 +48,7 @@ def send(case: Case, acls: list[Acl], *, has_topic: bool = True) -> tuple[Any, l
     """The response of a fresh broker with these entries, and what the request changed."""
     world = World()
     changed = make_willing(world)
+    message = case.message(world.state.topic_ids[TOPIC])
     if not has_topic:
         world.state.topics.clear()
         world.state.topic_ids.clear()
@@ -52,7 +57,9 @@ def send(case: Case, acls: list[Acl], *, has_topic: bool = True) -> tuple[Any, l
     world.services.authorizer = AclAuthorizer(cast(Any, cache))
     session = Session("c-1", "CLIENTS", "127.0.0.1")
     session.authenticate(CLIENT, "PLAIN", None)
-    response = ask(world.services, case.key, case.version, case.message(), session=session)
+    if case.in_share_session:
+        ask(world.services, *SHARE_OPENING, session=session)
+    response = ask(world.services, case.key, case.version, message, session=session)
     return response, changed
 
 
