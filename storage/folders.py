@@ -6,6 +6,7 @@ nothing (SAFETY.md, rule 4).
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import os
 import random
@@ -108,9 +109,16 @@ class Folders:
         folder = self.path(directory, topic, partition)
         self._vfs.mkdirs(folder)
         path = os.path.join(folder, names.PARTITION_METADATA)
-        write_all(
-            self._vfs.open(path, OpenMode.CREATE_NEW), marks.partition_metadata_text(topic_id)
-        )
+        try:
+            write_all(
+                self._vfs.open(path, OpenMode.CREATE_NEW), marks.partition_metadata_text(topic_id)
+            )
+        except OSError:
+            # The deletion of the topic would not remove a folder that lacks the topic id.
+            with contextlib.suppress(OSError):
+                if not self._has_records(folder):
+                    self._vfs.rmtree(folder)
+            raise
 
     def write_identity_again(
         self, directory: LogDirectory, topic: str, partition: int, topic_id: Uuid

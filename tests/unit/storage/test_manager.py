@@ -293,6 +293,15 @@ def test_a_full_disk_refuses_new_logs_until_there_is_room() -> None:
     assert not any(name.endswith("-stray") for name in disk.vfs.listdir("/data"))
 
 
+def test_a_log_that_a_full_disk_refuses_leaves_no_folder() -> None:
+    disk = Disk()
+    before = sorted(disk.vfs.listdir("/data"))
+    disk.vfs.capacity = disk.vfs.used_bytes() + 20
+    with pytest.raises(DiskFull):
+        disk.open()
+    assert sorted(disk.vfs.listdir("/data")) == before
+
+
 def test_folders_that_the_metadata_does_not_know_are_put_aside() -> None:
     disk = Disk()
     for number in range(3):
