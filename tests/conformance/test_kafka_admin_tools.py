@@ -176,6 +176,8 @@ def test_the_quorum_and_the_features(cluster: Cluster) -> None:
     assert [line.split()[-1] for line in replication[1:]].count("Leader") == 1
     features = run_tool(FEATURES, cluster.bootstrap, "describe")
     assert re.search(r"^Feature: metadata.version\s", features, re.M)
+    assert re.search(r"^Feature: share.version\s.*FinalizedVersionLevel: 2\s", features, re.M)
+    assert re.search(r"^Feature: streams.version\s.*FinalizedVersionLevel: 1\s", features, re.M)
     level = r"^Feature: transaction.version\s.*FinalizedVersionLevel: {}\s"
     assert re.search(level.format(2), features, re.M)
     feature = ("--feature", "transaction.version=1")
@@ -321,3 +323,13 @@ def test_the_commands_of_kafka_python(cluster: Cluster) -> None:
     assert "'num.partitions'" in admin("configs", "describe", "-r", "broker", "-n", "1")
     admin("topics", "delete", "-t", "python")
     assert "'python'" not in admin("topics", "list")
+
+
+def test_a_controller_is_removed_and_unregistered(cluster: Cluster) -> None:
+    """The last test of this cluster, which has two voters afterwards."""
+    active = cluster.controller()
+    replication = squeezed(run_tool(QUORUM, cluster.bootstrap, "describe", "--replication"))
+    directory_id = next(row.split()[1] for row in replication if row.startswith(f"{active} "))
+    voter = (f"--controller-id={active}", f"--controller-directory-id={directory_id}")
+    output = run_tool(QUORUM, cluster.bootstrap, "remove-controller", *voter, "--unregister")
+    assert f"Unregistered KRaft controller {active}" in output
