@@ -15,11 +15,10 @@ from typing import Final, Protocol
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 
 from broker.generated.links_pb2 import Call, Hello, Reply
-from broker.internal.channels import StateSource
 from broker.internal.dialing import open_call
 from broker.internal.stream import Http2Stream, StreamClosed
 from controller.channels import MESSAGE_BYTES_MAX
-from controller.state import BrokerRegistration
+from controller.state import BrokerRegistration, ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
 
 SERVICE: Final = "ottla.links.v1.Links"
@@ -38,6 +37,15 @@ class Transport(Protocol):
         ...
 
 
+class Metadata(Protocol):
+    """broker.control.metadata_cache.MetadataCache."""
+
+    @property
+    def state(self) -> ClusterState: ...
+
+    def subscribe(self, listener: Callable[[object], None]) -> object: ...
+
+
 class Links:
     """The `Transport` for one method. `tls` returns the context of a new connection, or None."""
 
@@ -46,7 +54,7 @@ class Links:
         method: str,
         node_id: int,
         cluster_id: str,
-        metadata: StateSource,
+        metadata: Metadata,
         tls: Callable[[], ssl.SSLContext | None],
     ) -> None:
         self._path = f"/{SERVICE}/{method}"
@@ -55,6 +63,7 @@ class Links:
         self._metadata = metadata
         self._tls = tls
         self._links: dict[int, _Link] = {}
+        metadata.subscribe(self._close_outdated)
 
     async def call(self, broker_id: int, request: bytes) -> bytes:
         """See `Transport`."""
@@ -62,14 +71,19 @@ class Links:
         if broker is None or broker.fenced:
             raise _unreachable(broker_id, "it is not alive")
         link = self._links.get(broker_id)
-        if link is None or link.task.done() or link.broker.broker_epoch != broker.broker_epoch:
-            if link is not None:
-                link.task.cancel()
+        if link is None or link.task.done():
             hello = Hello(
                 cluster_id=self._cluster_id, sender_id=self._node_id, receiver_id=broker_id
             )
             link = self._links[broker_id] = _Link(broker, self._path, hello, self._tls())
         return await link.call(request)
+
+    def _close_outdated(self, _delta: object) -> None:
+        """Fail the calls to a fenced broker at once, so that their retries reach its successor."""
+        for broker_id, link in list(self._links.items()):
+            broker = self._metadata.state.brokers.get(broker_id)
+            if broker is None or broker.fenced or broker.broker_epoch != link.broker.broker_epoch:
+                self._links.pop(broker_id).task.cancel()
 
     def close(self) -> None:
         links, self._links = self._links, {}
