@@ -35,7 +35,11 @@ class ShareStateMachine:
     # ---- decisions
 
     def execute(self, operations: Sequence[Operation], turn: Turn[Record]) -> list[Outcome]:
-        """Decide the operations in order. All changes of one key become one record."""
+        """Decide the operations in order. All changes of one key become one record.
+
+        An operation that changes nothing is written too, except a summary. A coordinator that is
+        replaced without knowing it cannot commit, so it never confirms an outdated state.
+        """
         changed: dict[ShareKey, ShareState | None] = {}
         written: dict[ShareKey, list[StateBatch]] = {}
         replaced: set[ShareKey] = set()
@@ -50,7 +54,7 @@ class ShareStateMachine:
                 outcomes.append(error)
                 continue
             outcomes.append(after if operation.kind in _READS else None)
-            if after is before:
+            if operation.kind is Kind.READ_SUMMARY:
                 continue
             changed[key] = after
             if operation.kind is Kind.WRITE:

@@ -153,6 +153,7 @@ class DeadLetters(Protocol):
         """Write a dead letter for each record (inclusive offsets). Return once it is committed.
 
         Retries while the topic is unavailable, and raises no ProtocolError. Cancel the call when
-        the share partition is closed. Concurrent calls share batches.
+        the share partition is closed. Concurrent calls share batches. If the settings forbid the
+        topic, the call counts the records as skipped and returns.
         """
         ...

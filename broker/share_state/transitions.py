@@ -12,7 +12,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 
 def apply(state: ShareState | None, operation: Operation) -> ShareState | None:
-    """Return the next state, or `state` itself if nothing changes. `ShareStates` has the errors."""
+    """Return the next state. `ShareStates` has the errors."""
     if (fault := operation.fault()) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
     match operation.kind:
@@ -45,8 +45,6 @@ def _read(state: ShareState | None, leader_epoch: int) -> ShareState:
     if state is None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "the share partition is not initialized")
     check_leader(state, leader_epoch)
-    if state.leader_epoch == leader_epoch:
-        return state
     return replace(state, leader_epoch=leader_epoch)
 
 
