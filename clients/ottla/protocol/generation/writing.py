@@ -262,6 +262,7 @@ def _is_set(line: Field) -> str:
         return value
     if default == "True":
         return f"not {value}"
-    if default in ("[]", '""', 'b""'):
+    # A tagged null must be written: a reader takes an absent tag for the empty default.
+    if default in ("[]", '""', 'b""') and not (line.nullable and line.tag is not None):
         return value
     return f"{value} != {default}"

@@ -285,7 +285,7 @@ def _write_task_ids_flexible(out: bytearray, items: Sequence[TaskIds], version: 
             write_uvarint(out, n)
         if item.partitions:
             write_int32_array(out, item.partitions)
-        if item.assignment_epochs:
+        if item.assignment_epochs != []:
             out.append(1)
             content = bytearray()
             values_assignment_epochs = item.assignment_epochs

@@ -140,7 +140,7 @@ def _write_streams_group_metadata_value_flexible(
         tags = 0
         if item.validated_topology_epoch != -1:
             tags += 1
-        if item.last_assignment_configs:
+        if item.last_assignment_configs != []:
             tags += 1
         if item.stored_description_topology_epoch != -1:
             tags += 1
@@ -150,7 +150,7 @@ def _write_streams_group_metadata_value_flexible(
         if tags:
             if item.validated_topology_epoch != -1:
                 write_tagged(out, 0, _pack_i(item.validated_topology_epoch))
-            if item.last_assignment_configs:
+            if item.last_assignment_configs != []:
                 content = bytearray()
                 values_last_assignment_configs = item.last_assignment_configs
                 if values_last_assignment_configs is None:
