@@ -11,6 +11,8 @@ value of a secret is never reported.
 
 Clients cannot reach a controller that is no broker. Any broker reports which program it runs: the
 broker asks the active controller, which knows the program of each voter.
+
+A request for a group can also name entries with its records in flight (records_in_flight.py).
 """
 
 from __future__ import annotations
@@ -25,8 +27,15 @@ from broker.configs.entries import (
     ConfigView,
     of_controller,
 )
-from broker.configs.resources import access_to_configs, check_access, check_name, kind_of
+from broker.configs.resources import (
+    GROUP_TYPE,
+    access_to_configs,
+    check_access,
+    check_name,
+    kind_of,
+)
 from broker.control.admin_calls import ask
+from broker.handlers.records_in_flight import InFlightEntries
 from broker.handlers.spec import Answer, HandlerSpec, RequestContext
 from broker.security.access import Operation
 from controller.state import ALL_BROKERS, CLIENT_METRICS, GROUP, TOPIC
@@ -93,6 +102,7 @@ def _answer(
 ) -> DescribeConfigsResponse:
     """`voters` has the programs of the known voters, by node id."""
     view = ConfigView(services.node_id, services.settings, services.metadata.state)
+    in_flight = InFlightEntries(services, context.session)
     results = []
     for resource in request.resources:
         result = DescribeConfigsResult(
@@ -106,7 +116,10 @@ def _answer(
                 resource.resource_type,
                 resource.resource_name,
             )
-            result.configs = _describe(services, resource, view, voters)
+            entries = _describe(services, resource, view, voters)
+            if resource.resource_type == GROUP_TYPE and resource.configuration_keys:
+                entries += in_flight.of_group(resource.resource_name, resource.configuration_keys)
+            result.configs = entries
         except ProtocolError as error:
             result.error_code, result.error_message = int(error.code), error.message
         for config in result.configs:
