@@ -16,7 +16,7 @@ from broker.handlers.spec import Answer, HandlerSpec, RequestContext
 from broker.replication.remote_ends import Bounds, TopicPartition
 from broker.security.access import Access, Operation, ResourceType
 from broker.security.permission import Permission
-from broker.share_state.seams import DeliveryState, ShareState
+from broker.share_state.seams import ShareState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.api import ApiKey
@@ -119,18 +119,8 @@ def _partition(
         partition.start_offset = state.start_offset
         partition.leader_epoch = state.leader_epoch or 0  # Kafka's value before the first read
         if bounds is not None:
-            log_start_offset, high_watermark = bounds
-            partition.lag = _lag(state, max(state.start_offset, log_start_offset), high_watermark)
+            partition.lag = state.lag(*bounds)
     return partition
-
-
-def _lag(state: ShareState, first_offset: int, high_watermark: int) -> int:
-    finished = sum(
-        len(range(max(first, first_offset), min(last + 1, high_watermark)))
-        for first, last, delivery_state, _ in state.batches
-        if delivery_state in (DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED)
-    )
-    return max(0, high_watermark - first_offset - finished)
 
 
 def _refused(index: int) -> DescribeShareGroupOffsetsResponsePartition:

@@ -12,13 +12,14 @@ from broker.metrics.families import Family, with_series
 TOPICS_MAX: Final = 1_000
 PARTITIONS_MAX: Final = 2_000
 GROUP_TOPICS_MAX: Final = 1_000
+_KINDS: Final = ("topics", "partitions", "group_topics", "share_deliveries", "share_lags")
 
 
 class LeftOut:
     """How many items the caps have left out of one page, by kind. It is written last."""
 
     def __init__(self) -> None:
-        self._counts = dict.fromkeys(("topics", "partitions", "group_topics"), 0)
+        self._counts = dict.fromkeys(_KINDS, 0)
 
     def note(self, kind: str, count: int) -> None:
         self._counts[kind] = max(count, 0)

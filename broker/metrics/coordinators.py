@@ -96,13 +96,13 @@ def group_families(
     yield with_series(
         GaugeMetricFamily(
             "ottla_groups",
-            "Consumer groups coordinated here, by protocol and state.",
+            "Groups coordinated here, by type and state.",
             labels=["type", "state"],
         ),
         [(key, states[key]) for key in known],
     )
     yield GaugeMetricFamily(
-        "ottla_group_members", "Members of the consumer groups coordinated here.", members
+        "ottla_group_members", "Members of the groups coordinated here.", members
     )
     yield GaugeMetricFamily(
         "ottla_group_offsets", "Committed offsets of the groups coordinated here.", offsets
@@ -140,7 +140,7 @@ def _lag_families(
                     continue
                 lag = unknown = 0
                 for index, offset in offsets:
-                    bounds = _bounds(replicas, remote, topic, index)
+                    bounds = log_bounds(replicas, remote, topic, index)
                     if bounds is None:
                         unknown += 1
                     else:
@@ -181,7 +181,9 @@ def _of_this_topic(
     ]
 
 
-def _bounds(replicas: ReplicaManager, remote: RemoteEnds, topic: str, index: int) -> Bounds | None:
+def log_bounds(
+    replicas: ReplicaManager, remote: RemoteEnds, topic: str, index: int
+) -> Bounds | None:
     """Those of the replica here if it is in sync, else those that the leader last reported."""
     partition = replicas.maybe_partition(topic, index)
     if partition is None or partition.machine.role is Role.OFFLINE:

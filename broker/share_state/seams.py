@@ -69,6 +69,16 @@ class ShareState:
             if state in (DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED)
         )
 
+    def lag(self, log_start_offset: int, high_watermark: int) -> int:
+        """The unfinished offsets from `start_offset` on that the log has."""
+        first_offset = max(self.start_offset or 0, log_start_offset)
+        finished = sum(
+            len(range(max(first, first_offset), min(last + 1, high_watermark)))
+            for first, last, state, _ in self.batches
+            if state in (DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED)
+        )
+        return max(0, high_watermark - first_offset - finished)
+
 
 class ShareStates(Protocol):
     """The share coordinators of the cluster, on this broker or on others.
