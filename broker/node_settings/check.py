@@ -59,6 +59,10 @@ def validate(settings: NodeSettings) -> list[str]:
             raise ConfigError(
                 "group.min.session.timeout.ms must not exceed group.max.session.timeout.ms"
             )
+        if settings.groups.share_heartbeat_interval_ms >= settings.groups.share_session_timeout_ms:
+            raise ConfigError(
+                "group.share.heartbeat.interval.ms must be below group.share.session.timeout.ms"
+            )
     if settings.control.heartbeat_ms * 2 > settings.controller.lease_ms:
         raise ConfigError(
             "broker.heartbeat.interval.ms must be at most half of broker.session.timeout.ms"
