@@ -10,7 +10,17 @@ from typing import Any
 import pytest
 from confluent_kafka import AcknowledgeType, ShareConsumer
 
-from ottla.client import TransactionalProducer
+from ottla.client import Admin, TransactionalProducer
+from ottla.client.connection import Connection
+from ottla.client.options import ClientOptions
+from ottla.core.addresses import Address
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.share_fetch_request import (
+    FetchPartition,
+    FetchTopic,
+    ShareFetchRequest,
+)
+from ottla.protocol.messages.share_fetch_response import ShareFetchResponse
 from ottla.testing import Cluster
 from tests.support.queue_commands import SECONDS_MAX, Queue, eventually
 
@@ -82,6 +92,22 @@ def test_read_committed_delivers_no_aborted_record(cluster: Cluster) -> None:
     with worker(queue) as consumer:
         assert work(consumer, 2) == [(0, 1), (4, 1)]
         eventually(lambda: (len(consumer.poll(0.1)), queue.column("lag")), (0, [0]))
+
+
+def test_a_lost_connection_releases_its_records(cluster: Cluster) -> None:
+    queue = Queue(cluster.bootstrap, "lost")
+    queue.produce(1)
+    with Admin(cluster.bootstrap) as admin:
+        topics = [FetchTopic(admin.describe_topic("lost").topic_id, [FetchPartition(0)])]
+    request = ShareFetchRequest("lost", "member", max_wait_ms=30_000, max_records=1, topics=topics)
+    host, _, port = cluster.address(cluster.leader("lost", 0)).rpartition(":")
+    options = ClientOptions.make(SECONDS_MAX)
+    with closing(Connection.open(Address(host, int(port)), options)) as connection:
+        sent = connection.send(ApiKey.SHARE_FETCH, request, version=1)
+        response = connection.receive(sent, ShareFetchResponse)
+        assert response.responses[0].partitions[0].acquired_records
+    with worker(queue) as consumer:
+        assert work(consumer, 1) == [(0, 2)]
 
 
 def test_a_new_leader_continues_with_the_stored_counts(cluster: Cluster) -> None:
