@@ -3,18 +3,29 @@
 from __future__ import annotations
 
 import argparse
+import math
 import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.simulation.campaign import Outcome, missing_faults, replay, run_many, run_planted, table
-from tests.simulation.planted import PLANTED
+from tests.simulation.campaign import (
+    ALL_PLANTED,
+    Outcome,
+    missing_faults,
+    replay,
+    run_many,
+    run_planted,
+    table,
+)
+from tests.simulation.settings import SHARED_FROM
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="make simulate", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=100, help="how many, from --first on")
+    parser.add_argument(
+        "--seeds", type=int, default=100, help="how many; a quarter more have share groups"
+    )
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--seed", type=int, help="this one alone, with its event log")
     parser.add_argument("--log", type=Path, default=Path("simulation.log"), metavar="FILE")
@@ -27,7 +38,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return _replay(options.seed, options.log, options.planted)
     if options.planted is not None:
         return _planted(options.planted, options.jobs)
-    return _many(range(options.first, options.first + options.seeds), options.jobs)
+    seeds = [*range(options.first, options.first + options.seeds)]
+    if options.first + options.seeds <= SHARED_FROM:
+        seeds += [SHARED_FROM + seed for seed in seeds[: math.ceil(len(seeds) / 4)]]
+    return _many(seeds, options.jobs)
 
 
 def _replay(seed: int, log: Path, planted: str | None) -> int:
@@ -36,7 +50,7 @@ def _replay(seed: int, log: Path, planted: str | None) -> int:
     return 1 if outcome.violation else 0
 
 
-def _many(seeds: range, jobs: int) -> int:
+def _many(seeds: Sequence[int], jobs: int) -> int:
     start = time.monotonic()
 
     def tell(done: int, outcome: Outcome) -> None:
@@ -57,7 +71,7 @@ def _many(seeds: range, jobs: int) -> int:
 
 
 def _planted(name: str, jobs: int) -> int:
-    chosen = [planted for planted in PLANTED if name in planted.name]
+    chosen = [planted for planted in ALL_PLANTED if name in planted.name]
     print(f"{'planted fault':36} {'found in seed':>13} {'of':>4} {'CPU s':>6}  what was found")
     lost = 0
     for planted, found, seconds in run_planted(chosen, jobs):

@@ -237,6 +237,7 @@ class BrokerNode:
             quotas=None,
             fetch_sessions=FetchSessionCache(random.Random(chance.getrandbits(64))),
         )
+        self.open_rooms(group)
         self.host.listener = self
         group.create_task(client.run())
         await self._until(client.registered)
@@ -251,6 +252,9 @@ class BrokerNode:
         await client.controlled_shutdown(2_000)
         self.serving = False
         raise _Stopped
+
+    def open_rooms(self, tasks: asyncio.TaskGroup) -> None:
+        """A subclass adds further rooms of the broker here, in each new process."""
 
     async def _until(self, event: asyncio.Event) -> None:
         waits = [asyncio.ensure_future(event.wait()), asyncio.ensure_future(self._stop.wait())]

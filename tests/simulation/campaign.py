@@ -18,8 +18,11 @@ from tests.simulation.loop import Unhandled
 from tests.simulation.planted import PLANTED, Planted
 from tests.simulation.report import EventLog, Report
 from tests.simulation.settings import KINDS, Settings, settings_of
+from tests.simulation.shares.planted import SHARE_PLANTED
+from tests.simulation.shares.world import ShareWorld
 from tests.simulation.world import World
 
+ALL_PLANTED = (*PLANTED, *SHARE_PLANTED)
 SEEN_ELSEWHERE = (
     "slow messages",
     "messages held by a cut",
@@ -58,7 +61,8 @@ def run_seed(
     report, violation = None, ""
     with nullcontext() if planted is None else planted.planted():
         try:
-            report = World(seed, settings, log).run()
+            kind = World if settings.share_group is None else ShareWorld
+            report = kind(seed, settings, log).run()
         except (Violation, Unhandled) as found:
             violation = str(found)
     gc.collect()
@@ -66,7 +70,7 @@ def run_seed(
 
 
 def named(name: str) -> Planted:
-    return next(planted for planted in PLANTED if planted.name == name)
+    return next(planted for planted in ALL_PLANTED if planted.name == name)
 
 
 def run_many(

@@ -11,12 +11,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from controller.state import SHARE_STATE_TOPIC
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.delete_records_request import (
     DeleteRecordsPartition,
     DeleteRecordsRequest,
     DeleteRecordsTopic,
 )
+from tests.simulation.shares.settings import DEAD_LETTER_TOPIC
 
 if TYPE_CHECKING:
     from tests.simulation.clients import Client
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
 TIMEOUT_MS = 2_000
 NEAR = 20
 """Records that a deletion close to the end leaves at most."""
+_KEPT = frozenset({SHARE_STATE_TOPIC, DEAD_LETTER_TOPIC})
 
 
 class Deleter:
@@ -40,7 +43,7 @@ class Deleter:
         world, chance, client = self._world, self._chance, self._client
         while world.troubled:
             await asyncio.sleep(chance.expovariate(1 / self._pause_s))
-            topics = sorted(world.oracle.state.topic_ids)
+            topics = sorted(world.oracle.state.topic_ids.keys() - _KEPT)
             if not topics or not world.troubled:
                 continue
             name, index = chance.choice(topics), chance.randrange(world.settings.partitions)

@@ -51,6 +51,9 @@ class Ledger:
         self.resets = 0
         self.high_watermark_moves = 0
         self.log: Callable[..., None] = lambda *_: None
+        self.on_commit: Callable[[Key, bytes], None] | None = None
+        """Receives each batch at the moment at which it is committed."""
+        self._contents: dict[Batch, bytes] = {}  # only for `on_commit`
 
     def of(self, topic_id: Uuid, index: int) -> PartitionLedger | None:
         """None once the topic is deleted, or before it is created."""
@@ -100,6 +103,7 @@ class Ledger:
                 )
             if leader:
                 self._check_unwritten(ledger, replica, batch)
+                self._keep(batch, data)
             else:
                 self._check_written(ledger, replica, batch)
             replica.batches.append(batch)
@@ -113,6 +117,11 @@ class Ledger:
         if ledger is not None:
             for found in batches_in(batch):
                 ledger.written.setdefault((found.leader_epoch, found.base), found)
+                self._keep(found, batch)
+
+    def _keep(self, batch: Batch, data: memoryview) -> None:
+        if self.on_commit is not None:
+            self._contents[batch] = bytes(data)
 
     def truncated(self, broker_id: int, log: Log, *, reset: bool) -> None:
         ledger = self.of(log.topic_id, log.partition)
@@ -257,6 +266,8 @@ class Ledger:
         for batch in replica.batches[first:last]:
             ledger.committed.append(batch)
             ledger.bases.append(batch.base)
+            if self.on_commit is not None:
+                self.on_commit((partition.topic_id, partition.index), self._contents[batch])
             if batch.producer_id >= 0:
                 if (batch.producer_id, batch.sequence) in ledger.sequences:
                     self.fail(f"{ledger.name}: a producer's batch is committed twice: {batch}")

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from tests.simulation.broker_node import BrokerTimes
+from tests.simulation.shares.settings import TOPIC, GroupSettings, draw_group
 
 KINDS = (
     "crash",
@@ -40,6 +41,10 @@ regressions are found by them."""
 DELETED_FROM = 2_000
 """Seeds from here on delete records too, and move nothing. Producers are not idempotent: a replica
 that begins after their records does not know their sequences, as in Kafka."""
+
+
+SHARED_FROM = 100_000
+"""In seeds from here on, a share group consumes the records."""
 
 
 def is_upgraded(seed: int) -> bool:
@@ -88,6 +93,7 @@ class Settings:
     """Mean time between two deletions of records; None: there are none."""
     upgraded: bool = False
     """The controllers begin with the first release, and are upgraded during the trouble."""
+    share_group: GroupSettings | None = None
     times: BrokerTimes = field(default_factory=BrokerTimes)
     weights: dict[str, float] = field(default_factory=lambda: dict.fromkeys(KINDS, 1.0))
 
@@ -122,6 +128,22 @@ def settings_of(seed: int) -> Settings:
     )
     if seed < DELETED_FROM:
         return drawn
+    if seed >= SHARED_FROM:
+        return replace(
+            drawn,
+            share_group=draw_group(chance),
+            topics=(TOPIC,),
+            producers=("plain",),
+            produce_pause_s=chance.choice((0.05, 0.15)),
+            # A delivery needs two or three partitions to be available at the same time.
+            fault_pause_s=chance.choice((0.4, 0.8)),
+            patience_s=(0.3, 1.0),
+            durable=False,
+            upgraded=False,
+            reassign_pause_s=chance.choice((None, None, 2.0)),
+            delete_pause_s=chance.choice((None, None, 3.0)),
+            weights=weights | {"calls repeated": 3.0},
+        )
     return replace(
         drawn,
         producers=("plain", "loose"),

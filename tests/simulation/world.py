@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from random import Random
+from typing import Any
 from unittest import mock
 
 import storage.manager
@@ -99,7 +100,7 @@ class World:
         for broker_id in settings.broker_ids:
             host = self.network.add_host(f"b{broker_id}")
             disk = Disk(broker_id, CLUSTER_ID, self.random())
-            self.brokers[broker_id] = BrokerNode(
+            self.brokers[broker_id] = self.new_broker(
                 broker_id,
                 host,
                 disk,
@@ -127,6 +128,9 @@ class World:
                 self.oracle.decided,
                 FIRST_RELEASE if settings.upgraded else THIS_RELEASE,
             )
+
+    def new_broker(self, *arguments: Any) -> BrokerNode:
+        return BrokerNode(*arguments)
 
     def process(self, host: Host) -> Process:
         """A new process, whose clock is a little off."""
@@ -260,6 +264,7 @@ class World:
         for name in settings.topics:
             topic_id = await admin.process.spawn(self.create_topic(name))
             self.start_clients(name, topic_id)
+        await self.before_trouble()
         faults = Faults(self)
         self.troubled = True
         if settings.reassign_pause_s is not None:
@@ -278,13 +283,23 @@ class World:
         self.note("world", "everything is mended")
         start = self.loop.now
         self.producing = False
-        await self._until(is_healthy, settings.recovery_s, "it does not recover")
+        await self.wait_healthy()
         self.counts["recoveries"] += 1
         self.counts["recovery ms, in all"] += int((self.loop.now - start) * 1000)
+        await self.after_recovery()
         self.consuming = False
         self.ledger.check_all()
         await asyncio.sleep(0)  # what it found ends the run here, not after the story's end
         check_equal(self)
+
+    async def before_trouble(self) -> None:
+        """A subclass starts its own clients here."""
+
+    async def after_recovery(self) -> None:
+        """A subclass waits for its own clients here."""
+
+    async def wait_healthy(self) -> None:
+        await self._until(is_healthy, self.settings.recovery_s, "it does not recover")
 
     def _client(self, name: str) -> Client:
         host = self.network.add_host(name)

@@ -1,0 +1,151 @@
+"""A simulated broker with share partitions, a share coordinator and dead letters."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Any
+
+from broker.handlers import share_acknowledge, share_fetch
+from broker.handlers.spec import RequestContext
+from broker.security.session import Session
+from broker.share_state.client import ShareStateClient
+from broker.share_state.settings import ShareStateSettings
+from broker.share_state.share_coordinator import ShareCoordinator
+from broker.shares.dead_letters.settings import DeadLetterSettings
+from broker.shares.dead_letters.writer import DeadLetterWriter
+from broker.shares.opening import Shares
+from broker.shares.settings import ShareSettings
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
+from tests.simulation.broker_node import BrokerNode
+from tests.simulation.network import Unreachable
+
+if TYPE_CHECKING:
+    from tests.simulation.shares.world import ShareWorld
+
+_CALL_S = 1.0
+_VERSION = 2
+
+
+class Calls:
+    """The `Transport` between brokers. Unlike a real link, it repeats and reorders calls."""
+
+    def __init__(self, world: ShareWorld, kind: str) -> None:
+        self._world = world
+        self._kind = kind
+
+    async def call(self, broker_id: int, request: bytes) -> bytes:
+        world = self._world
+        try:
+            response = await world.network.call(
+                f"b{broker_id}", self._kind, (world.barrier, request), _CALL_S
+            )
+        except (TimeoutError, Unreachable):
+            world.faults[f"{self._kind}: no response"] += 1
+            raise ProtocolError(ErrorCode.NETWORK_EXCEPTION) from None
+        if isinstance(response, ErrorCode):
+            raise ProtocolError(response)
+        return bytes(response)
+
+
+class ShareNode(BrokerNode):
+    """The rooms are connected as in broker/broker_rooms.py."""
+
+    world: ShareWorld
+
+    def open_rooms(self, tasks: asyncio.TaskGroup) -> None:
+        world, group, clock = self.world, self.world.group, self.process
+        replicas, cache, client = self.replicas, self.cache, self.client
+        assert replicas is not None
+        stored = ShareStateSettings(
+            topic_num_partitions=world.settings.partitions,
+            prune_interval_ms=group.prune_interval_ms,
+            updates_per_snapshot=group.updates_per_snapshot,
+            write_timeout_ms=700,
+        )
+        self.coordinator = ShareCoordinator(replicas, cache, client, stored, clock)
+        states = ShareStateClient(
+            self.broker_id, self.coordinator, Calls(world, "share state"), clock
+        )
+        self._letters = DeadLetterWriter(
+            self.broker_id,
+            replicas,
+            cache,
+            client,
+            Calls(world, "dead letters"),
+            DeadLetterSettings(creates_topics=True),
+            clock,
+        )
+        limits = ShareSettings(
+            lock_duration_ms=group.lock_duration_ms,
+            delivery_count_limit=group.delivery_count_limit,
+            record_locks=group.record_locks,
+        )
+        self._services.shares = Shares(replicas, cache, states, self._letters, limits, clock)
+        self._connections: dict[tuple[str, int], Session] = {}
+        self._latest: dict[str, int] = {}
+        self._served: set[tuple[str, int]] = set()
+        tasks.create_task(self.coordinator.run())
+        running = tasks.create_task(self._services.shares.run())
+        running.add_done_callback(lambda _: states.close())
+        running.add_done_callback(lambda _: self._letters.close())
+
+    async def serve(self, kind: str, request: Any) -> Any:
+        match kind:
+            case "share state" | "dead letters":
+                barrier, payload = request
+                if barrier != self.world.barrier:
+                    return ErrorCode.NETWORK_EXCEPTION
+                service = self.coordinator if kind == "share state" else self._letters
+                try:
+                    return await service.serve(payload)
+                except ProtocolError as error:
+                    return error.code
+            case "share" if self.serving:
+                return await self._serve_worker(*request)
+            case "disconnect":
+                if (session := self._connections.pop(request, None)) is not None:
+                    session.close()
+                return None
+            case _:
+                return await super().serve(kind, request)
+
+    async def _serve_worker(self, connection: int, request: Any) -> Any:
+        """Each session has a new connection. Requests are repeated only within their session."""
+        member_id, session_epoch = request.member_id, request.share_session_epoch
+        if connection > self._latest.get(member_id, -1):
+            self._latest[member_id] = connection
+            self._connections[member_id, connection] = Session(
+                f"{member_id}/{connection}", "PLAINTEXT"
+            )
+        elif connection < self._latest[member_id] or session_epoch == 0:
+            return None
+        session = self._connections.get((member_id, connection))
+        if session is None:
+            return None
+        is_fetch = isinstance(request, ShareFetchRequest)
+        context = RequestContext(
+            api_key=ApiKey.SHARE_FETCH if is_fetch else ApiKey.SHARE_ACKNOWLEDGE,
+            api_version=_VERSION,
+            correlation_id=0,
+            client_id=None,
+            session=session,
+        )
+        response = (share_fetch if is_fetch else share_acknowledge).handle(
+            self._services, context, request
+        )
+        if isinstance(response, Awaitable):
+            response = await response
+        if not response.error_code:
+            if (session.connection_id, session_epoch) in self._served:
+                self.world.ledger.fail(f"{self.host.name} applies a request of {member_id} twice")
+            self._served.add((session.connection_id, session_epoch))
+        try:
+            for topic in response.responses if is_fetch else ():
+                for data in topic.partitions:
+                    data.records = bytes(data.records.read()) if data.records else b""
+        except (OSError, ProtocolError):
+            return None  # the connection fails while it sends
+        return response

@@ -1,0 +1,206 @@
+"""Broken replacements for functions of share partitions and the share coordinator."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import Any
+
+from broker.coordinator.shard import Shard
+from broker.share_state import transitions
+from broker.share_state.machine import ShareStateMachine
+from broker.share_state.operations import Operation
+from broker.share_state.seams import DeliveryState, ShareState
+from broker.shares import machine
+from broker.shares.dead_letters.writer import DeadLetterWriter
+from broker.shares.machine import DeadLetter, ShareMachine
+from broker.shares.partition import SharePartition
+from broker.shares.poll import Poll
+from broker.shares.runs import FINISHED, Run
+from broker.shares.sessions import ShareSessions
+from broker.shares.stored_state import Stored, StoredState
+from tests.simulation.planted_patches import Patch
+
+
+def _around(target: Any, name: str, broken: Any) -> list[Patch]:
+    """`broken` receives the real function, and then its arguments."""
+    real = getattr(target, name)
+    return [(target, name, lambda *arguments: broken(real, *arguments))]
+
+
+# ---- locks
+
+
+def locked_records_delivered() -> list[Patch]:
+    return _around(machine, "_is_available", lambda real, run: real(run) or run.owner is not None)
+
+
+def renewal_ignored() -> list[Patch]:
+    return _around(ShareMachine, "acknowledge", lambda real, *given: real(*given[:-1], 0))
+
+
+def owner_not_checked() -> list[Patch]:
+    return [(ShareMachine, "_check_locked", lambda *_: None)]
+
+
+def locks_never_expire() -> list[Patch]:
+    return [(SharePartition, "_expire_at", lambda *_: None)]
+
+
+def locks_unlimited() -> list[Patch]:
+    return [(ShareMachine, "_room", lambda *_: 1_000)]
+
+
+# ---- deliveries and their counts
+
+
+def start_passes_locked_records() -> list[Patch]:
+    def first_unfinished(self: ShareMachine) -> int:
+        ends = [run.last_offset + 1 for run in self.runs if run.state in FINISHED]
+        return max(ends, default=self.runs.start_offset)
+
+    return [(ShareMachine, "_first_unfinished", first_unfinished)]
+
+
+def limit_changed(by: int) -> list[Patch]:
+    def release(real: Any, self: ShareMachine, run: Run, rules: Any) -> None:
+        real(self, run, replace(rules, delivery_count_limit=rules.delivery_count_limit + by))
+
+    return _around(ShareMachine, "_release", release)
+
+
+def delivered_before_start_is_stored() -> list[Patch]:
+    async def machine_of(real: Any, self: SharePartition, state: ShareState) -> Any:
+        loaded = self.stored.machine = await real(self, state)
+        self.stored.confirmed_round = self.stored.request_round()
+        self.wake()
+        return loaded
+
+    return _around(SharePartition, "machine_of", machine_of)
+
+
+def not_loaded(lost: DeliveryState) -> list[Patch]:
+    def machine_of(real: Any, self: SharePartition, state: ShareState) -> Any:
+        kept = tuple(batch for batch in state.batches if batch.delivery_state is not lost)
+        return real(self, replace(state, batches=kept))
+
+    return _around(SharePartition, "machine_of", machine_of)
+
+
+# ---- the stored state
+
+
+def confirmed_before_the_write() -> list[Patch]:
+    def request_round(real: Any, self: StoredState, on_stored: Stored | None = None) -> Any:
+        if on_stored is not None:
+            on_stored(None)
+        return real(self)
+
+    return _around(StoredState, "request_round", request_round)
+
+
+def failed_write_confirmed() -> list[Patch]:
+    return _around(StoredState, "fail_waiting", lambda real, self, error: real(self, None))
+
+
+def confirmed_before_the_commit() -> list[Patch]:
+    def answer(real: Any, self: Shard[Any], answers: Any) -> None:
+        tail, self.tail = self.tail, 0
+        real(self, answers)
+        self.tail = tail
+
+    return _around(Shard, "_answer", answer)
+
+
+def last_write_wins() -> list[Patch]:
+    def merge(real: Any, state: ShareState, start_offset: int | None, written: Any) -> Any:
+        return real(replace(state, start_offset=start_offset), start_offset, written)
+
+    return _around(transitions, "merge", merge)
+
+
+def pruned_without_snapshots() -> list[Patch]:
+    return [(ShareStateMachine, "rewrite", lambda self, keys, turn: keys.clear())]
+
+
+# ---- fences
+
+
+def old_leader_reads() -> list[Patch]:
+    return [(transitions, "check_leader", lambda *_: None)]
+
+
+def old_leader_writes() -> list[Patch]:
+    def write(real: Any, state: ShareState | None, operation: Operation) -> Any:
+        if state is not None and state.leader_epoch is not None:
+            operation = operation._replace(leader_epoch=state.leader_epoch)
+        return real(state, operation)
+
+    return _around(transitions, "_write", write)
+
+
+def old_state_epoch_writes() -> list[Patch]:
+    def write(real: Any, state: ShareState | None, operation: Operation) -> Any:
+        return real(state, operation._replace(state_epoch=state.state_epoch if state else 0))
+
+    return _around(transitions, "_write", write)
+
+
+def unread_state_written() -> list[Patch]:
+    def write(real: Any, state: ShareState | None, operation: Operation) -> Any:
+        if state is not None and state.leader_epoch is None:
+            state = replace(state, leader_epoch=operation.leader_epoch)
+        return real(state, operation)
+
+    return _around(transitions, "_write", write)
+
+
+def initialized_again(*, is_late: bool) -> list[Patch]:
+    """By a request with a lower state epoch if `is_late`, else by one with the same."""
+
+    def initialize(real: Any, state: ShareState | None, operation: Operation) -> Any:
+        is_lower = state is not None and operation.state_epoch < state.state_epoch
+        return real(None if is_lower == is_late else state, operation)
+
+    return _around(transitions, "_initialize", initialize)
+
+
+def cached_state_trusted() -> list[Patch]:
+    return [(Poll, "_is_confirmed", lambda *_: True)]
+
+
+def session_epoch_ignored() -> list[Patch]:
+    def advance(
+        real: Any,
+        self: ShareSessions,
+        member: Any,
+        connection_id: str,
+        session_epoch: int,
+        *rest: Any,
+    ) -> Any:
+        if member in self._sessions:
+            self._sessions[member].next_session_epoch = session_epoch
+        return real(self, member, connection_id, session_epoch, *rest)
+
+    return _around(ShareSessions, "advance", advance)
+
+
+# ---- dead letters
+
+
+def dead_letter_not_awaited() -> list[Patch]:
+    async def write(real: Any, *arguments: Any) -> None:
+        await asyncio.wait([asyncio.create_task(real(*arguments))], timeout=0.05)
+
+    return _around(DeadLetterWriter, "write", write)
+
+
+def dead_letter_before_the_state() -> list[Patch]:
+    def dead_letters(self: ShareMachine) -> list[DeadLetter]:
+        return [
+            DeadLetter(run.first_offset, run.last_offset, run.delivery_count, run.cause)
+            for run in self.runs
+            if run.cause is not None
+        ]
+
+    return [(ShareMachine, "dead_letters", dead_letters)]
