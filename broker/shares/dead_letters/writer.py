@@ -122,7 +122,7 @@ class DeadLetterWriter:
 
     async def serve(self, request: bytes) -> bytes:
         """Append the dead letters of another broker."""
-        await receive(self._replicas, self._metadata, request)
+        await receive(self._replicas, self._metadata, request, self._clock.timestamp_ms())
         return b""
 
     def close(self) -> None:

@@ -67,6 +67,7 @@ _CRC = Struct(">I")
 _ATTRIBUTES = Struct(">h")
 _MAX_TIMESTAMP = Struct(">q")
 _LEADER_EPOCH_POSITION = 12
+_BASE_TIMESTAMP_POSITION = 27
 _MAX_TIMESTAMP_POSITION = 35
 _CODECS = tuple(Compression)
 _INT64_MIN = -(2**63)
@@ -228,6 +229,14 @@ def patch_log_append_time(
     """
     header.attributes |= LOG_APPEND_TIME_BIT
     patch_max_timestamp(buffer, position, header, timestamp_ms)
+
+
+def shift_timestamps(batch: bytearray | memoryview, max_timestamp_ms: int) -> None:
+    """Move all timestamps by the same amount, in place, so that the latest is the given one."""
+    header = read_header(batch)
+    base_timestamp_ms = header.base_timestamp + max_timestamp_ms - header.max_timestamp
+    _MAX_TIMESTAMP.pack_into(batch, _BASE_TIMESTAMP_POSITION, base_timestamp_ms)
+    patch_max_timestamp(batch, 0, header, max_timestamp_ms)
 
 
 def patch_max_timestamp(
