@@ -18,7 +18,7 @@ from tests.simulation.campaign import (
     run_planted,
     table,
 )
-from tests.simulation.settings import SHARED_FROM
+from tests.simulation.settings import NOT_WITH_SHARES, SHARED_FROM
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -64,6 +64,8 @@ def _many(seeds: Sequence[int], jobs: int) -> int:
     print()
     print(table(report, time.monotonic() - start))
     missing = missing_faults(report)
+    if seeds and seeds[0] >= SHARED_FROM:
+        missing.remove(NOT_WITH_SHARES)
     if missing:
         print(f"never happened: {', '.join(missing)}: take more seeds")
     print(f"{len(failed)} of {len(seeds)} seeds failed")

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from contextlib import nullcontext
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from tests.simulation.ledger import Violation
@@ -89,6 +90,12 @@ def run_many(
             if tell is not None:
                 tell(number, outcome)
     return total, sorted(failed, key=lambda outcome: outcome.seed)
+
+
+def run_each(seed: int, settings: Iterable[Settings], jobs: int) -> list[Outcome]:
+    """Run one seed with each of the given settings."""
+    with _pool(jobs) as pool:
+        return list(pool.map(partial(run_seed, seed, None, None), settings))
 
 
 def replay(seed: int, path: Path, planted: str | None) -> Outcome:

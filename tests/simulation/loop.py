@@ -305,6 +305,8 @@ class Unhandled(Exception):
 
 def _note_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     error = context.get("exception")
+    if isinstance(error, SimulatedCrash):
+        return  # the process died in this task, so nothing could retrieve it
     process = PROCESS.get()
     where = "the world" if process is None else process.host
     unhandled = Unhandled(f"in {where}: {context.get('message')}: {error!r}")

@@ -45,6 +45,8 @@ that begins after their records does not know their sequences, as in Kafka."""
 
 SHARED_FROM = 100_000
 """In seeds from here on, a share group consumes the records."""
+NOT_WITH_SHARES = "topic made anew"
+"""The README describes why these seeds lack this fault."""
 
 
 def is_upgraded(seed: int) -> bool:
@@ -142,7 +144,7 @@ def settings_of(seed: int) -> Settings:
             upgraded=False,
             reassign_pause_s=chance.choice((None, None, 2.0)),
             delete_pause_s=chance.choice((None, None, 3.0)),
-            weights=weights | {"calls repeated": 3.0},
+            weights=weights | {"calls repeated": 3.0, NOT_WITH_SHARES: 0.0},
         )
     return replace(
         drawn,

@@ -78,7 +78,7 @@ SHARE_PLANTED = (
     _planted("pruned without snapshots", _STAYS, patches.pruned_without_snapshots, _CRASHES, 20),
     _planted("old leader reads", _FENCED, patches.old_leader_reads, _LATE, 40),
     _planted("old leader writes", _FENCED, patches.old_leader_writes, _CUTS, 40),
-    _planted("old state epoch writes", _FENCED, patches.old_state_epoch_writes, _RESETS),
+    _planted("old state epoch writes", _FENCED, patches.old_state_epoch_writes, _RESETS, 40),
     _planted("unread state written", _FENCED, patches.unread_state_written, _RESETS),
     _planted(
         "late reset applied", _FENCED, partial(patches.initialized_again, is_late=True), _RESETS, 40
@@ -93,5 +93,6 @@ SHARE_PLANTED = (
     _planted("cached state trusted", _FENCED, patches.cached_state_trusted, _RESETS),
     _planted("session epoch ignored", _FENCED, patches.session_epoch_ignored, _LATE),
     _planted("dead letter not awaited", _LETTERS, patches.dead_letter_not_awaited, _SLOW),
-    _planted("dead letter too early", _LETTERS, patches.dead_letter_before_the_state, _SLOW),
+    _planted("letter from a fast clock", _LETTERS, patches.senders_clock_counts, _CALM),
+    _planted("dead letter too early", _LETTERS, patches.dead_letter_before_the_state, _SLOW, 40),
 )

@@ -12,6 +12,7 @@ from broker.share_state.machine import ShareStateMachine
 from broker.share_state.operations import Operation
 from broker.share_state.seams import DeliveryState, ShareState
 from broker.shares import machine
+from broker.shares.dead_letters import receiver
 from broker.shares.dead_letters.writer import DeadLetterWriter
 from broker.shares.machine import DeadLetter, ShareMachine
 from broker.shares.partition import SharePartition
@@ -193,6 +194,10 @@ def dead_letter_not_awaited() -> list[Patch]:
         await asyncio.wait([asyncio.create_task(real(*arguments))], timeout=0.05)
 
     return _around(DeadLetterWriter, "write", write)
+
+
+def senders_clock_counts() -> list[Patch]:
+    return [(receiver, "shift_timestamps", lambda *_: None)]
 
 
 def dead_letter_before_the_state() -> list[Patch]:
