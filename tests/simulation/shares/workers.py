@@ -82,6 +82,8 @@ class Worker:
             is_apart = outcomes and self._chance.random() < 0.4
             if not await (self._acknowledge if is_apart else self._fetch)(outcomes):
                 return False
+            if not (self._world.troubled or outcomes or any(self._held.values())):
+                break  # another broker may have records left
         self._session_epoch = -1
         return await self._acknowledge(self._decide() if self._chance.random() < 0.5 else {})
 
