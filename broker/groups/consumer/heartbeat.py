@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
-from typing import Final
+from typing import Final, Protocol
 
 from broker.coordinator.machine import Turn
 from broker.groups.consumer.group import NEW_MEMBER, ConsumerGroup
@@ -19,8 +20,10 @@ from broker.groups.consumer.step import Step, take_step
 from broker.groups.consumer.stored import (
     CurrentRecord,
     MemberState,
+    Progress,
     StoredCurrent,
     StoredSubscriber,
+    UnitT,
 )
 from broker.groups.settings import GroupSettings
 from broker.groups.stored import Record
@@ -30,6 +33,15 @@ from ottla.core.errors import ErrorCode, ProtocolError
 WAITING_INTERVAL_MS: Final = 500
 WAITING_MS_A_MEMBER: Final = 10
 """Longer intervals in a large group, so that waiting members do not overload their coordinator."""
+
+
+class Roster(Protocol):
+    """A group of any kind that may have static members."""
+
+    @property
+    def members(self) -> Mapping[str, object]: ...
+
+    def static_member(self, instance_id: str) -> str | None: ...
 
 
 def decide_heartbeat(
@@ -54,7 +66,8 @@ def decide_heartbeat(
         former_id = _check_join(group, request, settings)
     else:
         check_member(group, request.member_id, request.instance_id)
-        _check_epoch(group.currents.get(request.member_id, NEW_MEMBER), request)
+        known = group.currents.get(request.member_id, NEW_MEMBER)
+        check_epoch(known, request.member_epoch, request.owned)
     if request.regex:
         check_regex(request.regex)
     member_id = request.member_id
@@ -109,7 +122,7 @@ def check_room(group: ConsumerGroup, member_id: str, settings: GroupSettings) ->
         raise ProtocolError(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
 
-def check_member(group: ConsumerGroup, member_id: str, instance_id: str | None) -> None:
+def check_member(group: Roster, member_id: str, instance_id: str | None) -> None:
     """Raise UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID unless the member is in the group."""
     if instance_id is not None:
         known_id = group.static_member(instance_id)
@@ -121,18 +134,20 @@ def check_member(group: ConsumerGroup, member_id: str, instance_id: str | None) 
         raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def _check_epoch(current: StoredCurrent, request: ConsumerHeartbeat) -> None:
+def check_epoch(
+    current: Progress[UnitT], member_epoch: int, owned: frozenset[UnitT] | None
+) -> None:
     """Check the member epoch.
 
     The previous epoch is valid too, until the client knows the new one.
     """
-    if request.member_epoch == current.member_epoch:
+    if member_epoch == current.member_epoch:
         return
     if (
         current.member_epoch != STATIC_LEAVE_EPOCH
-        and request.member_epoch == current.previous_epoch
-        and request.owned is not None
-        and request.owned <= current.assigned
+        and member_epoch == current.previous_epoch
+        and owned is not None
+        and owned <= current.assigned
     ):
         return
     raise ProtocolError(

@@ -31,7 +31,8 @@ from broker.groups.consumer.stored import (
     StoredEpoch,
     member_tombstones,
 )
-from broker.groups.kind import Decide, GroupKind, KindRequest, RecordFormat
+from broker.groups.group import Group
+from broker.groups.kind import Decide, GroupKind, KindRequest, RecordFormat, Surroundings
 from broker.groups.requests import HeartbeatRequest, JoinRequest, LeaveRequest, SyncRequest
 from broker.groups.stored import Record
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -113,22 +114,12 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     ) -> None:
         """Answer JoinGroup. An empty group becomes a classic one."""
         if not group.members:
-            self._replace_empty(group, request, ticket, turn)
+            replace_by_classic(group, request, ticket, turn, self._surroundings)
             return
         view = self._surroundings.topics()
         classic_members.decide_join(group, request, view, ticket, turn, self._settings)
         # A static member may have replaced the last member of the consumer protocol.
         group.may_be_classic = request.instance_id is not None
-
-    def _replace_empty(
-        self, group: ConsumerGroup, request: JoinRequest, ticket: Ticket, turn: Turn[Record]
-    ) -> None:
-        if request.member_id != "":
-            raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
-        classic = ClassicGroup(group.group_id)
-        decide_join(classic, request, ticket, turn, self._settings)
-        turn.records[:0] = group.tombstones()
-        self._surroundings.groups[group.group_id] = classic
 
     def sync(
         self, group: ConsumerGroup, request: SyncRequest, ticket: Ticket, turn: Turn[Record]
@@ -211,6 +202,22 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
             tuple(members),
         )
         turn.answer(ticket, description)
+
+
+def replace_by_classic(
+    group: Group,
+    request: JoinRequest,
+    ticket: Ticket,
+    turn: Turn[Record],
+    surroundings: Surroundings,
+) -> None:
+    """Answer JoinGroup for an empty group of another kind. The group keeps only its offsets."""
+    if request.member_id != "":
+        raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
+    classic = ClassicGroup(group.group_id)
+    decide_join(classic, request, ticket, turn, surroundings.settings)
+    turn.records[:0] = group.tombstones()
+    surroundings.groups[group.group_id] = classic
 
 
 def _is_no_consumer_group(group_id: str) -> ProtocolError:

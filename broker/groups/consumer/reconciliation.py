@@ -2,29 +2,26 @@
 
 A partition is free once its former owner has confirmed that it does not use it. The owner does so
 with a heartbeat that does not list the partition. Until then, the partition is in the owner's
-`assigned` or `pending_revocation`.
+`assigned` or `pending_revocation`. Streams groups apply the same rule to their tasks.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any, TypeVar
 
-from broker.groups.consumer.stored import (
-    NOTHING,
-    MemberState,
-    StoredCurrent,
-    TopicPartitions,
-)
-from ottla.core.identifiers import Uuid
+from broker.groups.consumer.stored import MemberState, Progress, UnitT
+
+ProgressT = TypeVar("ProgressT", bound=Progress[Any])
 
 
 def reconcile(
-    current: StoredCurrent,
-    target: TopicPartitions,
+    current: ProgressT,
+    target: frozenset[UnitT],
     target_epoch: int,
-    owned: TopicPartitions | None,
-    is_free: Callable[[tuple[Uuid, int]], bool],
-) -> StoredCurrent:
+    owned: frozenset[UnitT] | None,
+    is_free: Callable[[UnitT], bool],
+) -> ProgressT:
     """Return the member's next state, or `current` itself if nothing changes.
 
     `owned` holds the partitions that the member reports to use. It is None if the heartbeat leaves
@@ -38,7 +35,7 @@ def reconcile(
     kept = current.assigned & target
     revoked = current.assigned - target
     if revoked and (owned is None or owned & revoked):
-        return StoredCurrent(
+        return type(current)(
             current.member_epoch,
             current.previous_epoch,
             MemberState.UNREVOKED_PARTITIONS,
@@ -48,6 +45,6 @@ def reconcile(
     wanted = target - kept
     free = frozenset(partition for partition in wanted if is_free(partition))
     state = MemberState.STABLE if free == wanted else MemberState.UNRELEASED_PARTITIONS
-    following = StoredCurrent(target_epoch, current.member_epoch, state, kept | free, NOTHING)
+    following = type(current)(target_epoch, current.member_epoch, state, kept | free, frozenset())
     is_same = (following.state, following.assigned) == (current.state, current.assigned)
     return current if is_same and current.member_epoch == target_epoch else following

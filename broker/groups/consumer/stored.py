@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Generic, TypeAlias, TypeVar
 
 from broker.groups.stored import GroupPart
 from ottla.core.identifiers import Uuid
@@ -15,6 +15,7 @@ from ottla.core.identifiers import Uuid
 CONSUMER: Final = "consumer"
 TopicPartitions: TypeAlias = frozenset[tuple[Uuid, int]]
 NOTHING: TopicPartitions = frozenset()
+UnitT = TypeVar("UnitT")
 
 
 class MemberState(IntEnum):
@@ -84,15 +85,21 @@ class StoredRegex:
 
 
 @dataclass(frozen=True, slots=True)
-class StoredCurrent:
-    """The partitions of a member, and its epoch."""
+class Progress(Generic[UnitT]):
+    """A member's epoch and its units of work: partitions, or the tasks of a streams group."""
 
     member_epoch: int
     previous_epoch: int
     state: MemberState
-    assigned: TopicPartitions
-    pending_revocation: TopicPartitions
-    """Partitions that the member still owns, until it confirms that it has given them up."""
+    assigned: frozenset[UnitT]
+    pending_revocation: frozenset[UnitT]
+    """Units that the member still owns, until it confirms that it has given them up."""
+
+
+class StoredCurrent(Progress[tuple[Uuid, int]]):
+    """The partitions of a member, and its epoch."""
+
+    __slots__ = ()
 
 
 class _ConsumerPart(GroupPart):
