@@ -1,4 +1,4 @@
-"""Creates topics when a client first uses them (`auto.create.topics.enable`).
+"""Creates topics when a client first uses them (`auto.create.topics.enable`, streams groups).
 
 Many clients may request a new topic at once. One creation runs per name, and all requests wait for
 it for a short time. If the topic does not exist by then, they get LEADER_NOT_AVAILABLE and retry.
@@ -43,44 +43,57 @@ class TopicCreation:
         time. For a topic that another request is creating, the call only waits and returns no code.
         `client` is the name of the client in the log.
         """
-        codes: dict[str, ErrorCode] = {}
-        mine: list[str] = []
+        errors = await self.create_topics(controller, map(NewTopic, names), client)
+        exists = ErrorCode.TOPIC_ALREADY_EXISTS
+        return {name: error.code for name, error in errors.items() if error.code is not exists}
+
+    async def create_topics(
+        self, controller: ControllerClient, topics: Iterable[NewTopic], client: str
+    ) -> dict[str, ProtocolError]:
+        """Like `create`, but return an error for every topic that this call did not create.
+
+        The error is TOPIC_ALREADY_EXISTS also if another request was creating the topic.
+        """
+        errors: dict[str, ProtocolError] = {}
+        mine: list[NewTopic] = []
         others: list[asyncio.Future[None]] = []
         loop = asyncio.get_running_loop()
-        for name in names:
+        for topic in topics:
+            name = topic.name
             if topic_name_fault(name) is not None:
-                codes[name] = ErrorCode.INVALID_TOPIC_EXCEPTION
+                errors[name] = ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)
             elif (running := self._running.get(name)) is not None:
                 others.append(running)
+                errors[name] = ProtocolError(ErrorCode.TOPIC_ALREADY_EXISTS)
             elif len(self._running) >= NAMES_MAX:
-                codes[name] = ErrorCode.LEADER_NOT_AVAILABLE
+                errors[name] = _too_slow()
             else:
-                mine.append(name)
+                mine.append(topic)
                 self._running[name] = loop.create_future()
         try:
             if mine:
-                codes |= await self._create(controller, mine, client)
+                errors |= await self._create(controller, mine, client)
         finally:
-            for name in mine:
-                self._running.pop(name).set_result(None)
+            for topic in mine:
+                self._running.pop(topic.name).set_result(None)
         if others:
             await asyncio.wait(others, timeout=WAIT_MS / 1000)
-        return codes
+        return errors
 
     async def _create(
-        self, controller: ControllerClient, names: list[str], client: str
-    ) -> dict[str, ErrorCode]:
-        codes: dict[str, ErrorCode] = {}
+        self, controller: ControllerClient, topics: list[NewTopic], client: str
+    ) -> dict[str, ProtocolError]:
+        names = [topic.name for topic in topics]
         try:
             async with asyncio.timeout(2 * WAIT_MS / 1000):
                 results = await controller.create_topics(
-                    [NewTopic(name) for name in names],
+                    topics,
                     validate_only=False,
                     timeout_ms=WAIT_MS,
                 )
         except (ProtocolError, TimeoutError) as error:
             logger.info("topics %s, requested by %s, were not created: %s", names, client, error)
-            return dict.fromkeys(names, ErrorCode.LEADER_NOT_AVAILABLE)
+            return dict.fromkeys(names, _too_slow())
         for result in results:
             if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
                 logger.info(
@@ -89,5 +102,8 @@ class TopicCreation:
                     client,
                     result.message,
                 )
-                codes[result.name] = ErrorCode(result.code)
-        return codes
+        return {r.name: ProtocolError(ErrorCode(r.code), r.message) for r in results if r.code}
+
+
+def _too_slow() -> ProtocolError:
+    return ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE, "the controller did not respond in time")

@@ -16,5 +16,6 @@ COMMON_KINDS: Final[Kinds] = (ClassicKind, ConsumerKind)
 def all_kinds() -> Kinds:
     """Return all kinds. The first call loads the rare ones, which would delay a node's start."""
     from broker.groups.share.kind import ShareKind
+    from broker.groups.streams.kind import StreamsKind
 
-    return (*COMMON_KINDS, ShareKind)
+    return (*COMMON_KINDS, ShareKind, StreamsKind)

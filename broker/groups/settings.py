@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from broker.groups.streams_settings import StreamsSettings
 from ottla.core.config_spec import INT_MAX
 from ottla.core.group_configs import (
     HEARTBEAT_INTERVAL_MS,
@@ -16,7 +17,7 @@ from ottla.core.settings import setting
 
 
 @dataclass(frozen=True, slots=True)
-class GroupSettings:
+class GroupSettings(StreamsSettings):
     """Consumer groups and their committed offsets."""
 
     initial_rebalance_delay_ms: int = setting(

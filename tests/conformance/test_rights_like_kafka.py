@@ -28,6 +28,7 @@ from tests.support.required_rights import (
     MISSING,
     NEW_TOPIC,
     SHARE_OPENING,
+    STREAMS_JOIN,
     SUFFICIENT,
     Case,
     Need,
@@ -108,6 +109,8 @@ class Server:
             self.admin.delete_topic(NEW_TOPIC)
         is_share = "SHARE" in case.key.name
         kind = ApiKey.SHARE_GROUP_HEARTBEAT if is_share else ApiKey.CONSUMER_GROUP_HEARTBEAT
+        if "STREAMS" in case.key.name:
+            kind = ApiKey.STREAMS_GROUP_HEARTBEAT
         if kind is not self._kind:
             self._leave_group()
             ask(self._of_admin, ApiKey.DELETE_GROUPS, 2, DeleteGroupsRequest([GROUP]))
@@ -123,6 +126,8 @@ class Server:
     def _join_group(self) -> bool:
         find = FindCoordinatorRequest(key_type=0, coordinator_keys=[GROUP])
         ask(self._of_admin, ApiKey.FIND_COORDINATOR, 4, find)
+        if self._kind is ApiKey.STREAMS_GROUP_HEARTBEAT:
+            return not ask(self._of_admin, self._kind, 1, STREAMS_JOIN.message()).error_code
         joining = ConsumerGroupHeartbeatRequest(
             GROUP,
             MEMBER,

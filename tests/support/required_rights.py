@@ -42,6 +42,8 @@ class Need:
     """There is no error. The response has less."""
     is_for_response: bool = False
     """The change that the request asks for needs no such right."""
+    status: str = ""
+    """There is no error. The response has a status with this text."""
 
 
 @dataclass(frozen=True)
@@ -142,8 +144,31 @@ _ACCEPTED: Final = {
     "share_session_epoch": 1,
     "topics": [{"partitions": [{"acknowledgement_batches": [{"acknowledge_types": [1]}]}]}],
 }
+_STREAMS_JOIN: Final = {
+    "group_id": GROUP,
+    "member_id": MEMBER,
+    "rebalance_timeout_ms": 60_000,
+    "process_id": "p",
+    "topology": {"subtopologies": [{"subtopology_id": "0", "source_topics": [TOPIC]}]},
+    "active_tasks": [],
+    "standby_tasks": [],
+    "warmup_tasks": [],
+}
 
 Op = Operation
+
+STREAMS_JOIN: Final = Case(
+    ApiKey.STREAMS_GROUP_HEARTBEAT,
+    1,
+    _STREAMS_JOIN,
+    (
+        group(Op.READ),
+        topic(Op.DESCRIBE),
+        replace(
+            topic(Op.CREATE, on_cluster(Op.CREATE), name=NEW_TOPIC), hides=True, status="CREATE"
+        ),
+    ),
+)
 
 CASES: Final = (
     Case(ApiKey.PRODUCE, 12, {"acks": 1, "topic_data": _PRODUCED}, (topic(Op.WRITE),)),
@@ -488,6 +513,19 @@ CASES: Final = (
             in_share_session=True,
         )
         for key in (ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE)
+    ),
+    STREAMS_JOIN,
+    Case(
+        ApiKey.STREAMS_GROUP_DESCRIBE,
+        1,
+        {"group_ids": [GROUP]},
+        (group(Op.DESCRIBE), topic(Op.DESCRIBE)),
+    ),
+    Case(
+        ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
+        0,
+        {"group_id": GROUP, "member_id": MEMBER},
+        (group(Op.READ),),
     ),
     Case(ApiKey.LIST_CONFIG_RESOURCES, 1, {}, (cluster(Op.DESCRIBE_CONFIGS),)),
     Case(

@@ -26,6 +26,11 @@ from broker.groups.requests import (
 from broker.groups.share.requests import DescribeShareGroup, ShareGroupDescription
 from broker.groups.share.stored import StoredCurrent, StoredMember
 from broker.groups.stored import CommittedOffset
+from broker.groups.streams.configuration import Configuration
+from broker.groups.streams.group import StreamsGroup
+from broker.groups.streams.requests import DescribeStreams, StreamsHeartbeat, StreamsHeartbeatResult
+from broker.groups.streams.statuses import Status
+from broker.groups.streams.topology import ManagedTopic, Subtopology, Topology
 from broker.groups.topics_view import TopicsView
 from broker.share_state.seams import ShareKey, ShareState
 from broker.shares.opening import Shares
@@ -186,9 +191,18 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
         reads={"read_states": {ShareKey(GROUP, topic_id, 0): ShareState(0, 5)}},
         changes={"heartbeat": beat, "reset": None, "delete_offsets": {topic_id}},
     )
+    streams = StreamsGroup(GROUP)
+    streams.topology = Topology(0, (Subtopology("0", (TOPIC,)),))
+    lacks_topic = StreamsHeartbeatResult(
+        1,
+        5_000,
+        {Status.MISSING_INTERNAL_TOPICS: ""},
+        missing_topics=(ManagedTopic("invoices", 1),),
+    )
     groups = Part(
         changed,
         reads={
+            "describe_streams": (streams, Configuration(0)),
             "describe": GroupDescription(GROUP, "Stable", "consumer", "range"),
             "list_groups": [GroupListing(GROUP, "consumer", "Stable", "classic")],
             "fetch": [FetchedOffset(TOPIC, 0, committed)],
@@ -201,6 +215,7 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
             "sync": SyncResult("consumer", "range", b""),
             "heartbeat": None,
             "consumer_heartbeat": beat,
+            "streams_heartbeat": lacks_topic,
             "leave": ok,
             "commit": ok,
             "commit_in_transaction": ok,
@@ -214,11 +229,13 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
         share_groups=lambda: share_groups,
         topic=Part(changed, changes={"ensure": None}, metadata=None),
     )
-    reads = {
+    calls = {
+        DescribeStreams: groups.describe_streams,
+        StreamsHeartbeat: groups.streams_heartbeat,
         DescribeConsumers: groups.describe_consumers,
         DescribeShareGroup: groups.describe_share_group,
     }
-    groups.__dict__["ask"] = lambda request: reads.get(type(request), groups.consumer_heartbeat)()
+    groups.__dict__["ask"] = lambda request: calls.get(type(request), groups.consumer_heartbeat)()
     return groups
 
 

@@ -34,6 +34,7 @@ SHARE_ISOLATION_LEVEL: Final = "share.isolation.level"
 SHARE_RENEW_ACKNOWLEDGE_ENABLE: Final = "share.renew.acknowledge.enable"
 STREAMS_SESSION_TIMEOUT_MS: Final = "streams.session.timeout.ms"
 STREAMS_HEARTBEAT_INTERVAL_MS: Final = "streams.heartbeat.interval.ms"
+STREAMS_ASSIGNMENT_INTERVAL_MS: Final = "streams.assignment.interval.ms"
 STREAMS_NUM_STANDBY_REPLICAS: Final = "streams.num.standby.replicas"
 STREAMS_INITIAL_REBALANCE_DELAY_MS: Final = "streams.initial.rebalance.delay.ms"
 STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Final = "streams.rack.aware.assignment.tags"
@@ -162,6 +163,12 @@ _STREAMS: Final = (
         "Interval between the heartbeats of a member of a streams group.",
     ),
     _number(
+        STREAMS_ASSIGNMENT_INTERVAL_MS,
+        1_000,
+        "Shortest time between two assignments of a streams group.",
+        minimum=0,
+    ),
+    _number(
         STREAMS_NUM_STANDBY_REPLICAS,
         0,
         "Number of standby tasks for each task with state.",
@@ -194,7 +201,7 @@ _DEFAULT_ONLY: Final = tuple(
         "1000",
         "Shortest time between two assignments. Ottla assigns at once.",
     )
-    for kind in _KINDS
+    for kind in ("consumer", "share")
 )
 
 _ALL: Final = (*_CONSUMER, *_SHARE, *_STREAMS, *_DEFAULT_ONLY)

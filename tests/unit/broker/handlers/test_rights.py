@@ -82,6 +82,10 @@ def test_a_client_without_this_right_is_refused_and_changes_nothing(case: Case, 
     complete, changes = send(case, allowed_all_but(CLIENT))
     assert error_codes(complete) <= {ErrorCode.NONE, case.code}
     response, changed = send(case, allowed_all_but(CLIENT, *need.rights))
+    if need.status:
+        assert need.status in content(response)
+        assert changed == changes[:-1]  # the member joins, but no topic is created
+        return
     assert changed == (changes if need.is_for_response else [])
     if need.hides:
         assert error_codes(response) <= {ErrorCode.NONE}
