@@ -142,6 +142,10 @@ damage: $(READY) ## Damage the files of one node, cut its power or move its cloc
 exactly-once: $(READY) $(if $(filter java,$(CLIENT)),$(KAFKA_JARS)/.ready) ## Consume-transform-produce under kills; SECONDS=n SEED=s SECURE=1 CLIENT=confluent|java
 	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.chaos.exactly_once --client $(or $(CLIENT),confluent) --seconds $(or $(SECONDS),60) $(if $(SEED),--seed $(SEED)) $(if $(SECURE),--secure)
 
+.PHONY: streams
+streams: $(READY) $(KAFKA_JARS)/.ready ## Kafka Streams exactly once under kills; needs java and mvn; PROTOCOL=streams|classic ROUNDS=n SEED=s
+	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.chaos.streams $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED))
+
 .PHONY: upgrade upgrade-test
 upgrade: $(READY) ## Upgrade a loaded cluster from each released version to this one, and back, under kills; RELEASE=commit SEED=s
 	@PYTHONPATH=. $(BIN)/python -m tests.upgrade $(if $(RELEASE),--release $(RELEASE)) $(if $(SEED),--seed $(SEED))
