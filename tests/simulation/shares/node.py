@@ -10,6 +10,7 @@ from broker.handlers import share_acknowledge, share_fetch
 from broker.handlers.spec import RequestContext
 from broker.security.session import Session
 from broker.share_state.client import ShareStateClient
+from broker.share_state.seams import ShareKey, ShareState
 from broker.share_state.settings import ShareStateSettings
 from broker.share_state.share_coordinator import ShareCoordinator
 from broker.shares.dead_letters.settings import DeadLetterSettings
@@ -50,6 +51,14 @@ class Calls:
         return bytes(response)
 
 
+class _States(ShareStateClient):
+    world: ShareWorld
+
+    def read(self, key: ShareKey, leader_epoch: int) -> asyncio.Future[ShareState]:
+        self.world.leader_reads(key, leader_epoch)
+        return super().read(key, leader_epoch)
+
+
 class ShareNode(BrokerNode):
     """The rooms are connected as in broker/broker_rooms.py."""
 
@@ -66,9 +75,8 @@ class ShareNode(BrokerNode):
             write_timeout_ms=700,
         )
         self.coordinator = ShareCoordinator(replicas, cache, client, stored, clock)
-        states = ShareStateClient(
-            self.broker_id, self.coordinator, Calls(world, "share state"), clock
-        )
+        states = _States(self.broker_id, self.coordinator, Calls(world, "share state"), clock)
+        states.world = world
         self._letters = DeadLetterWriter(
             self.broker_id,
             replicas,

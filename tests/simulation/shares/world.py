@@ -50,6 +50,7 @@ class ShareWorld(World):
         self.barrier = 0
         """Calls between brokers are lost if this number changes on their way. It changes around a
         deletion of the state, which also deletes the epochs that would fence such calls."""
+        self._knew_deleted: set[tuple[ShareKey, int]] = set()  # with a leader epoch
         self._workers: list[Worker] = []
         self._numbers = itertools.count()
 
@@ -116,6 +117,12 @@ class ShareWorld(World):
 
     # ---- the group
 
+    def leader_reads(self, key: ShareKey, leader_epoch: int) -> None:
+        """A leader's writes to a deleted state do not arrive after its read of the new one."""
+        if (key, leader_epoch) in self._knew_deleted:
+            self._knew_deleted.remove((key, leader_epoch))
+            self.barrier += 1
+
     def replace_worker(self, worker: Worker) -> None:
         worker.process.kill()
         self._workers.remove(worker)
@@ -154,6 +161,8 @@ class ShareWorld(World):
                 self.barrier += 1
                 await self._execute(Operation(Kind.DELETE, key))
                 self.barrier += 1
+                latest = self.ledger.partitions[key.topic_id, key.index].leader_epoch
+                self._knew_deleted |= {(key, leader_epoch) for leader_epoch in range(latest + 1)}
                 await self._execute(Operation(Kind.INITIALIZE, key))
             else:
                 self.faults["share offsets reset"] += 1
