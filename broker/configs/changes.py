@@ -3,7 +3,7 @@
 Each resource has its own result. Either all of its changes are applied, or none. The controller
 validates the changes, since it alone sees concurrent requests in order. This module makes the
 checks that need no state. It also enforces the limits of group settings, which are settings of this
-broker (`group.consumer.min|max.*`).
+broker (group_bounds.py).
 """
 
 from __future__ import annotations
@@ -16,14 +16,13 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 from broker.configs.resources import GROUP_TYPE, check_name, kind_of
 from broker.control.admin_calls import ask
 from controller.bounds import check_count
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.config_changes import ConfigChange
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.group_configs import GROUP_CONFIGS, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS
 
 if TYPE_CHECKING:
+    from broker.configs.group_bounds import GroupBounds
     from broker.control.client import ControllerClient
-    from broker.groups.settings import GroupSettings
 
 Row = TypeVar("Row")
 ALTER_MS: Final = 30_000
@@ -50,7 +49,7 @@ class Outcome:
 
 async def alter(
     controller: ControllerClient,
-    settings: GroupSettings,
+    bounds: GroupBounds,
     wanted: Iterable[tuple[Resource, Sequence[ConfigChange] | ProtocolError]],
     *,
     check_access: Callable[[int, str], None],
@@ -79,7 +78,7 @@ async def alter(
             if isinstance(changes, ProtocolError):
                 raise changes
             kind = kind_of(resource.resource_type)
-            _check(settings, resource, changes)
+            _check(bounds, resource, changes)
             change = controller.configs.alter(
                 kind,
                 resource.resource_name,
@@ -105,39 +104,11 @@ def rows(outcomes: Iterable[Outcome], row: Callable[[int, str | None, int, str],
     ]
 
 
-def _check(settings: GroupSettings, resource: Resource, changes: Sequence[ConfigChange]) -> None:
+def _check(bounds: GroupBounds, resource: Resource, changes: Sequence[ConfigChange]) -> None:
     check_name(resource.resource_type, resource.resource_name)
     counts = Counter(change.key for change in changes)
     twice = [key for key, count in counts.items() if count > 1]
     if twice:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"{shown(twice[0])} is given more than once")
     if resource.resource_type == GROUP_TYPE:
-        for change in changes:
-            if change.operation is ConfigOperation.SET:
-                _check_group_bounds(settings, change)
-
-
-def _check_group_bounds(settings: GroupSettings, change: ConfigChange) -> None:
-    bounds = {
-        SESSION_TIMEOUT_MS: (
-            settings.consumer_min_session_timeout_ms,
-            settings.consumer_max_session_timeout_ms,
-        ),
-        HEARTBEAT_INTERVAL_MS: (
-            settings.consumer_min_heartbeat_interval_ms,
-            settings.consumer_max_heartbeat_interval_ms,
-        ),
-    }.get(change.key)
-    if bounds is None:
-        return
-    text = GROUP_CONFIGS[change.key].canonical(change.value or "")
-    if not text.isdigit():
-        return  # the controller reports what is wrong
-    low, high = bounds
-    if not low <= int(text) <= high:
-        limits = change.key.removeprefix("consumer.")
-        raise ProtocolError(
-            ErrorCode.INVALID_CONFIG,
-            f"{change.key} must be between {low} and {high}, not {text}; brokers set these bounds "
-            f"by group.consumer.min.{limits} and group.consumer.max.{limits}",
-        )
+        bounds.check(changes)

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from broker.configs.changes import Outcome, alter, rows
+from broker.configs.group_bounds import GroupBounds
 from broker.configs.resources import access_to_configs, check_access
 from broker.handlers.spec import Answer, HandlerSpec, RequestContext
 from broker.security.access import Operation
@@ -33,7 +34,7 @@ async def handle(
 ) -> Answer:
     outcomes = await alter(
         services.controller,
-        services.settings.groups,
+        GroupBounds(services.settings),
         [(resource, _changes(resource)) for resource in request.resources],
         check_access=partial(
             check_access, services.authorizer, context.session, Operation.ALTER_CONFIGS
