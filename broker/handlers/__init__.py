@@ -13,6 +13,7 @@ import asyncio
 import logging
 from typing import Final
 
+from broker.groups.all_kinds import all_kinds
 from broker.handlers import (
     fetch,
     find_coordinator,
@@ -136,6 +137,10 @@ async def load_later() -> None:
         except Exception:
             # The node serves all other APIs. A request for this one tries again.
             logger.exception("cannot load the handler of %s", handler.api_key.name)
+    try:
+        await asyncio.to_thread(all_kinds)
+    except Exception:
+        logger.exception("cannot load the rare kinds of groups")
 
 
 def load_all() -> tuple[HandlerSpec, ...]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.coordinator.answers import answer_when_done
 from broker.groups.consumer.records import by_topic
-from broker.groups.share import kind, share_groups  # noqa: F401  (for `load_later`)
+from broker.groups.share import share_groups  # noqa: F401  (for `load_later`)
 from broker.groups.share.requests import ShareHeartbeat, ShareHeartbeatResult
 from broker.handlers.spec import Answer, HandlerSpec, RequestContext
 from broker.security.access import Access, Operation, ResourceType

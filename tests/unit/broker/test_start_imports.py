@@ -47,6 +47,8 @@ def test_nothing_is_left_to_load_when_an_upgrade_replaces_the_files() -> None:
         "asyncio.run(h.load_later())\n"
         "before = set(sys.modules)\n"
         "h.load_all()\n"
+        "import broker.groups.all_kinds as kinds, broker.groups.share.share_groups\n"
+        "kinds.all_kinds()\n"
         "print(set(sys.modules) - before)"
     )
     found = subprocess.run(
