@@ -154,8 +154,8 @@ class _Judge:
         killed_at = self._history.kills.get(last.worker)
         if last.result is None and killed_at is not None and killed_at <= delivery.at:
             return Cause.KILLED_WORKER
-        is_held = last.result_at > delivery.at
-        if self._has_fault(life) and not (is_held and self._outlasts_lock(life)):
+        is_late = last.result_at > delivery.at or not is_in_time
+        if self._has_fault(life) and not (is_late and self._outlasts_lock(life)):
             has_failed = last.result is not None and not last.is_confirmed
             return Cause.FAILED_ACKNOWLEDGEMENT if has_failed else Cause.LOST_CONNECTION
         return Cause.LOCK_TIMEOUT if self._outlasts_lock(life) else None

@@ -63,6 +63,11 @@ def test_a_record_has_one_outcome(deliveries: list[Delivery], outcome: str) -> N
         ([accepted(3, 2)], {"kills": {"worker-1": 2}}, Cause.KILLED_WORKER),
         ([held(1, 1), accepted(11, 2)], FAULT, Cause.LOCK_TIMEOUT),
         ([replace(accepted(1, 1), result_at=12), accepted(11, 2)], {}, Cause.LOCK_TIMEOUT),
+        (
+            [replace(accepted(1, 1, "invalid"), result_at=12), accepted(13, 2)],
+            FAULT,
+            Cause.LOCK_TIMEOUT,
+        ),
         ([accepted(11, 2)], {}, Cause.LOCK_TIMEOUT),
         ([accepted(1, 1, "not leader"), accepted(3, 1)], FAILOVER, Cause.LEADER_CHANGE),
         ([accepted(1, 1, "no session"), accepted(3, 2)], FAULT, Cause.FAILED_ACKNOWLEDGEMENT),
