@@ -40,6 +40,7 @@ _NOT_NEEDED: Final = {
     r"queued\.max\.requests|.*\.purgatory\..*|.*\.checkpoint\.interval\.ms": _TUNING,
     r"log\.flush\.scheduler\.interval\.ms|log\.cleaner\.io\..*": _TUNING,
     r"metadata\.(log|max)\..*\.(ms|bytes|snapshots)|controller\.quorum\..*\.(ms|bytes)": _TUNING,
+    r"share\.coordinator\.(append|cached|cold|load)\..*|group\..*\.offload\.enable": _TUNING,
     r"(kafka\.)?metrics?\..*|auto\.include\.jmx\.reporter": (
         "http.listener serves metrics for Prometheus"
     ),
@@ -54,7 +55,13 @@ _NOT_OFFERED: Final = {
     ),
     r"(listener\.name\..*)?ssl\.(keystore|truststore)\..*": _PEM,
     r"remote\.(log|fetch|list)\..*|log\.remote\..*": "there is no tiered storage",
-    r"(group\.)?(share|streams)\..*": "there are no share groups and streams groups",
+    r"group\.share\.(min\.|max\.)?assignment\.interval\.ms": "share groups are assigned at once",
+    r"group\.streams\.(.*warmup\.replicas|acceptable\.recovery\.lag)": (
+        "streams groups have no warm-up tasks"
+    ),
+    r"group\.(share|streams)\..*\.class(\.name)?|group\.streams\.assignors": (
+        "Ottla loads no classes of Java"
+    ),
 }
 """The same for settings whose effect Ottla does not have."""
 
