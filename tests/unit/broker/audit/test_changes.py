@@ -484,7 +484,7 @@ def test_every_api_that_changes_something_has_a_row() -> None:
         spec.api_key
         for spec in load_all()
         if any(one.operation in changing for one in spec.access)
-        # A topic that Metadata creates on demand is not named in a list of changes.
-        and spec.api_key is not ApiKey.METADATA
+        # A topic that these create on demand is not named in a list of changes.
+        and spec.api_key not in (ApiKey.METADATA, ApiKey.STREAMS_GROUP_HEARTBEAT)
     }
     assert needed - CHANGES.keys() == set()
