@@ -21,6 +21,7 @@ from ottla.protocol.messages.share_group_heartbeat_response import ShareGroupHea
 
 _JOIN_EPOCH: Final = 0
 _LEAVE_EPOCH: Final = -1
+_LEAVE_MS_MAX: Final = 3_000
 _REMOVED: Final = frozenset(
     {ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_ID_NOT_FOUND}
 )
@@ -61,10 +62,14 @@ class ShareMembership:
             self._cluster.retry(f"sending a heartbeat to {self._link.subject}", self._beat)
 
     def leave(self) -> None:
-        """Try once to leave. If that fails, the member expires after its session time-out."""
+        """Try briefly to leave. If that fails, the member expires after its session time-out."""
         if self._member_epoch != _JOIN_EPOCH:
             with contextlib.suppress(OttlaError):
-                self._send(_LEAVE_EPOCH)
+                self._cluster.retry(
+                    f"leaving {self._link.subject}",
+                    lambda: self._link.check(self._send(_LEAVE_EPOCH).error_code),
+                    min(_LEAVE_MS_MAX, self._cluster.options.timeout_ms),
+                )
         self._link.forget()
 
     def _beat(self) -> None:

@@ -110,6 +110,12 @@ def test_a_member_follows_its_coordinator_and_joins_again(kafka, consumer):
     assert member_epochs(kafka) == [0, 7, 7, 0]
 
 
+def test_a_member_leaves_at_the_new_coordinator(kafka, consumer):
+    kafka.down, kafka.coordinator_id = {3}, 1
+    consumer.close()
+    assert member_epochs(kafka) == [0, -1]
+
+
 def test_renewing_keeps_locks_and_membership(kafka, consumer):
     consumer.poll()
     kafka.clock.advance(5_000)
