@@ -363,6 +363,48 @@ GROUPS: Final = Dashboard(
     [GROUP],
 )
 
+
+def _of_queues(title: str, expression: str, unit: str = "short", text: str = "") -> Panel:
+    return Panel(title, [(expression, "{{group}} {{topic}}")], unit, text)
+
+
+def _queue_rate(title: str, metric: str, text: str = "") -> Panel:
+    return _of_queues(title, rate(metric, "group, topic", _G), "cps", text)
+
+
+QUEUES: Final = Dashboard(
+    "queue",
+    "Ottla / Queues",
+    [
+        _of_queues(
+            "Lag",
+            f"sum by (group, topic) (ottla_share_lag_records{{{_G}}})",
+            text="Unfinished records of share groups, including those in flight.",
+        ),
+        _of_queues("In flight", f"sum by (group, topic) (ottla_share_in_flight_records{{{_G}}})"),
+        _queue_rate("Acquired", "ottla_share_acquired_records_total"),
+        _queue_rate("Accepted", "ottla_share_acknowledged_records_total"),
+        _queue_rate("Released", "ottla_share_released_records_total"),
+        _queue_rate("Rejected", "ottla_share_rejected_records_total"),
+        _queue_rate(
+            "Lock time-outs",
+            "ottla_share_lock_timeout_records_total",
+            "Workers hang, or need longer than share.record.lock.duration.ms.",
+        ),
+        _queue_rate("Given up at the delivery limit", "ottla_share_delivery_limit_records_total"),
+        Panel(
+            "Dead letters of all groups",
+            [
+                (f"sum(rate(ottla_share_dead_letter_records_total[{RATE}]))", "written"),
+                (f"sum(rate(ottla_share_dead_letter_skipped_records_total[{RATE}]))", "skipped"),
+                (f"sum(rate(ottla_share_dead_letter_retries_total[{RATE}]))", "retried writes"),
+            ],
+            "cps",
+        ),
+    ],
+    [Variable("group", "ottla_share_lag_records", "group")],
+)
+
 CONTROLLER: Final = Dashboard(
     "controller",
     "Ottla / Controller",
@@ -413,7 +455,7 @@ CONTROLLER: Final = Dashboard(
     ],
 )
 
-DASHBOARDS: Final = (CLUSTER, BROKER, TOPICS, GROUPS, CONTROLLER)
+DASHBOARDS: Final = (CLUSTER, BROKER, TOPICS, GROUPS, QUEUES, CONTROLLER)
 
 
 def main() -> None:

@@ -115,6 +115,50 @@ groups:
           summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and falls behind further"
           remedy: "Add consumers (up to the number of partitions) or make them faster; 'ottla group describe'."
 
+      - alert: OttlaShareGroupLags
+        # Each broker reports the lag in some of the partitions.
+        expr: >-
+          sum by (group, topic) (ottla_share_lag_records) > 10000
+          and sum by (group, topic) (ottla_share_lag_records)
+          > sum by (group, topic) (ottla_share_lag_records offset 10m)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} has {{ $value }} unfinished records in {{ $labels.topic }}, and their number grows"
+          remedy: "Add workers or make them faster; 'ottla group describe'."
+
+      - alert: OttlaShareGroupStalls
+        # The counter is absent if no worker has fetched since the broker started, hence `unless`.
+        # max_over_time bridges the moment in which a coordinator moves.
+        expr: >-
+          sum by (group, topic) (max_over_time(ottla_share_lag_records[2m])) > 0
+          unless sum by (group, topic) (rate(ottla_share_acknowledged_records_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records wait in {{ $labels.topic }}, and share group {{ $labels.group }} accepts none"
+          remedy: "Its workers are down, hang or fail; 'ottla group describe' shows them. Delete the group if it is not used."
+
+      - alert: OttlaShareDeliveryLimitReached
+        expr: >-
+          sum by (group, topic) (
+            ottla_share_delivery_limit_records_total
+            - min_over_time(ottla_share_delivery_limit_records_total[10m])
+          ) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} gave up {{ $value }} records of {{ $labels.topic }} at the delivery limit"
+          remedy: "Workers fail on these records, or need longer than share.record.lock.duration.ms. If the group has a dead letter topic, it names the records."
+
+      - alert: OttlaDeadLettersSkipped
+        expr: >-
+          ottla_share_dead_letter_skipped_records_total
+          - min_over_time(ottla_share_dead_letter_skipped_records_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} gave up {{ $value }} records without writing their dead letters"
+          remedy: "The dead letter topic is missing or refuses them. The broker's log names the group and the reason."
+
       - alert: OttlaEventLoopStalls
         # A node may stall while it starts: its first five minutes do not count.
         expr: >-

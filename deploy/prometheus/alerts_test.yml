@@ -305,3 +305,53 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="OttlaAuthenticationsFail", severity="warning", instance="a"}', value: 1}
+
+  # Each of two brokers reports a part of the lag, which alone is below the threshold.
+  - name: the workers of a share group are too slow
+    interval: 1m
+    input_series:
+      - {series: 'ottla_share_lag_records{instance="a",group="g",topic="t"}', values: "6000+50x30"}
+      - {series: 'ottla_share_lag_records{instance="b",group="g",topic="t"}', values: "6000+50x30"}
+      - {series: 'ottla_share_acknowledged_records_total{instance="c",group="g",topic="t"}', values: "0+9x30"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: []}
+      - expr: 'count by (alertname, group, topic) (ALERTS{alertstate="firing"})'
+        eval_time: 21m
+        exp_samples: [{labels: '{alertname="OttlaShareGroupLags", group="g", topic="t"}', value: 1}]
+
+  # The workers die at 2m. The broker restarts at 10m, and has no counters afterwards.
+  - name: all workers of a share group are dead, and a broker restarts
+    interval: 1m
+    input_series:
+      - {series: 'ottla_share_lag_records{instance="a",group="g",topic="t"}', values: "3x9 stale 3x19"}
+      - {series: 'ottla_share_acknowledged_records_total{instance="a",group="g",topic="t"}', values: "0 5 9x7 stale"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: []}
+      - expr: 'count by (alertname, group, topic) (ALERTS{alertstate="firing"})'
+        eval_time: 18m
+        exp_samples: [{labels: '{alertname="OttlaShareGroupStalls", group="g", topic="t"}', value: 1}]
+
+  - name: an empty queue, and a long one that is worked off while brokers restart
+    interval: 1m
+    input_series:
+      - {series: 'ottla_share_lag_records{instance="a",group="idle",topic="t"}', values: "0x40"}
+      - {series: 'ottla_share_lag_records{instance="a",group="g",topic="t"}', values: "50000-10x9 stale"}
+      - {series: 'ottla_share_lag_records{instance="b",group="g",topic="t"}', values: "50000x10 99000-10x29"}
+      - {series: 'ottla_share_acknowledged_records_total{instance="a",group="g",topic="t"}', values: "900+10x9 stale 0+10x29"}
+      - {series: 'ottla_share_delivery_limit_records_total{instance="a",group="g",topic="t"}', values: "4x9 stale 0x29"}
+      - {series: 'ottla_share_dead_letter_skipped_records_total{instance="a"}', values: "2x9 stale 0x29"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[39m])', eval_time: 39m, exp_samples: []}
+
+  - name: a record reaches the delivery limit, and its dead letter is skipped
+    interval: 1m
+    input_series:
+      - {series: 'ottla_share_delivery_limit_records_total{instance="a",group="g",topic="t"}', values: "0x2 1x20"}
+      - {series: 'ottla_share_dead_letter_skipped_records_total{instance="a"}', values: "0x2 1x20"}
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="OttlaShareDeliveryLimitReached"}', value: 1}
+          - {labels: '{alertname="OttlaDeadLettersSkipped"}', value: 1}
+      - {expr: "count(ALERTS)", eval_time: 14m, exp_samples: []}

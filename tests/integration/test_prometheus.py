@@ -21,6 +21,8 @@ from confluent_kafka.cimpl import NewTopic
 from deploy.grafana.dashboards import DASHBOARDS
 from deploy.grafana.panels import Panel
 from ottla.client.admin import Admin
+from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
+from ottla.client.share_consumer import ShareConsumer
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
 from tests.support import faulty_server
@@ -145,7 +147,15 @@ def use_everything(cluster: Cluster) -> None:
     producer.begin_transaction()
     producer.produce("orders", b"x")
     producer.commit_transaction(30)
+    with share_consumer(cluster, "idle", "single") as worker:
+        assert worker.poll(0.5) == []
     be_refused(cluster)
+
+
+def share_consumer(cluster: Cluster, group: str, topic: str) -> ShareConsumer:
+    consumer = ShareConsumer(cluster.bootstrap, group=group, security=cluster.security)
+    consumer.subscribe([topic])
+    return consumer
 
 
 def be_refused(cluster: Cluster) -> None:
@@ -220,6 +230,7 @@ def test_every_alert_fires_when_its_fault_is_made(scene: Scene) -> None:
     a_certificate_expires(scene)
     a_password_is_wrong(scene)
     a_group_lags(scene)
+    a_record_fails_too_often(scene)
     a_transaction_hangs(scene)
     a_broker_is_mistaken(scene)
     a_disk_fills_up(scene)
@@ -258,7 +269,7 @@ def a_password_is_wrong(scene: Scene) -> None:
 
 
 def a_group_lags(scene: Scene) -> None:
-    """It commits nothing more while records come."""
+    """A consumer group and a share group have no members while records arrive."""
     cluster, prometheus = scene.cluster, scene.prometheus
     commit_offsets(
         cluster.bootstrap,
@@ -266,14 +277,33 @@ def a_group_lags(scene: Scene) -> None:
         {("orders", partition): 0 for partition in range(PARTITIONS)},
         client_config=cluster.client_config,
     )
-    with prometheus.fires("OttlaGroupLags"):
+    with prometheus.fires("OttlaGroupLags", "OttlaShareGroupLags", "OttlaShareGroupStalls"):
+        with Admin(cluster.bootstrap, security=cluster.security) as admin:
+            admin.set_share_offsets("dead", {("orders", index): 0 for index in range(PARTITIONS)})
         produce(cluster, 11_000)
 
         def is_noticed() -> bool:
             produce(cluster, 1_000)
-            return "OttlaGroupLags" in prometheus.firing()
+            return {"OttlaGroupLags", "OttlaShareGroupLags"} <= prometheus.firing()
 
         wait("the lag is noticed while it grows", is_noticed, prometheus.firing)
+
+
+def a_record_fails_too_often(scene: Scene) -> None:
+    """The dead letter topic of its group does not exist."""
+    cluster, prometheus = scene.cluster, scene.prometheus
+    missing = ConfigChange("errors.deadletterqueue.topic.name", ConfigOperation.SET, "dlq.missing")
+    with Admin(cluster.bootstrap, security=cluster.security) as admin:
+        admin.alter_configs(ConfigResource(ResourceKind.GROUP, "failing"), [missing])
+        admin.set_share_offsets("failing", {("orders", 0): 0})
+    with (
+        prometheus.fires("OttlaShareDeliveryLimitReached", "OttlaDeadLettersSkipped"),
+        share_consumer(cluster, "failing", "orders") as worker,
+    ):
+        acquired = 'ottla_share_acquired_records_total{group="failing"} > 0'
+        for record in worker.records(idle_seconds=SECONDS_MAX, max_records=5):
+            wait("the counters are scraped", lambda: bool(prometheus.query(acquired)))
+            worker.release(record)
 
 
 def a_transaction_hangs(scene: Scene) -> None:

@@ -24,7 +24,8 @@ _FASTER: Final = (
     ("free_bytes[6h])", "free_bytes[60s])"),
     ("oldest_open_seconds) > 960", "oldest_open_seconds) > 2"),
     ("transaction_silent_seconds) > 960", "transaction_silent_seconds) > 2"),
-    ("offset 10m", "offset 3s"),
+    ("group_lag_records offset 10m", "group_lag_records offset 3s"),
+    ("share_lag_records offset 10m", "share_lag_records offset 3s"),
     ("process_start_time_seconds < 600", "process_start_time_seconds < 2"),
     # One client that keeps trying is enough.
     ('{result="failure"}[5m])) > 20', '{result="failure"}[5s])) > 0.5'),
