@@ -1,4 +1,4 @@
-"""Ottla's share consumer and its commands for share groups work with Apache Kafka."""
+"""Ottla's share consumer and its commands for share and streams groups work with Apache Kafka."""
 
 from __future__ import annotations
 
@@ -12,15 +12,14 @@ from tests.support.apache_kafka import ApacheKafka
 pytestmark = pytest.mark.apache_kafka
 
 SETTINGS = {
-    "share.coordinator.state.topic.num.partitions": "1",
-    "share.coordinator.state.topic.replication.factor": "1",
-    "share.coordinator.state.topic.min.isr": "1",
+    "group.streams.initial.rebalance.delay.ms": "0",
     "group.share.assignment.interval.ms": "0",
 }
 
 
-def test_a_queue_is_read_and_managed(tmp_path: Path) -> None:
+def test_groups_are_read_and_managed(tmp_path: Path) -> None:
     with ApacheKafka(tmp_path, settings=SETTINGS) as kafka:
         queue_commands.check_a_count_limit(kafka.bootstrap)
         queue_commands.check_acknowledgements(kafka.bootstrap, reports_in_flight=False)
         queue_commands.check_reset_and_deletion(kafka.bootstrap)
+        queue_commands.check_a_streams_group(kafka.bootstrap)

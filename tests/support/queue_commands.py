@@ -1,4 +1,4 @@
-"""What a user does with a share group, by command line and `ottla.client`, on any real cluster."""
+"""What a user does with share and streams groups by `ottla` and its client, on a real cluster."""
 
 from __future__ import annotations
 
@@ -11,7 +11,17 @@ from typing import Any
 
 from ottla.cli.main import run
 from ottla.client import Admin, Producer, ShareConsumer, TransactionalProducer
+from ottla.client.cluster import Cluster
+from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.options import ClientOptions
 from ottla.client.share_records import ShareRecord
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.streams_group_heartbeat_request import (
+    StreamsGroupHeartbeatRequest,
+    Subtopology,
+    Topology,
+)
+from ottla.protocol.messages.streams_group_heartbeat_response import StreamsGroupHeartbeatResponse
 from tests.support.command_line import Outcome
 
 SECONDS_MAX = 60.0
@@ -24,24 +34,29 @@ def eventually(read: Callable[[], object], expected: object) -> None:
         time.sleep(0.1)
 
 
+def ottla(bootstrap: str, line: str, code: int = 0) -> Outcome:
+    """Run a command in this process, and check its exit code."""
+    output, errors = io.BytesIO(), io.StringIO()
+    text = io.TextIOWrapper(output, "utf-8", write_through=True)
+    with contextlib.redirect_stdout(text), contextlib.redirect_stderr(errors):
+        returned = run([*line.split(), "--bootstrap", bootstrap])
+    assert returned == code, (line, errors.getvalue())
+    return Outcome(returned, output.getvalue(), errors.getvalue())
+
+
 class Queue:
     """A topic, and a share group with the same name that starts at the topic's first record."""
 
-    def __init__(self, bootstrap: str, name: str, partitions: int = 1) -> None:
+    def __init__(self, bootstrap: str, name: str, partitions: int = 1, replicas: int = -1) -> None:
         self.bootstrap = bootstrap
         self.name = name
         with Admin(bootstrap) as admin:
-            admin.create_topic(name, partitions)
+            admin.create_topic(name, partitions, replicas)
             eventually(lambda: name in [topic.name for topic in admin.list_topics()], True)
         self.ottla(f"group reset-offsets {name} --share --topic {name} --to-earliest --execute")
 
     def ottla(self, line: str, code: int = 0) -> Outcome:
-        output, errors = io.BytesIO(), io.StringIO()
-        text = io.TextIOWrapper(output, "utf-8", write_through=True)
-        with contextlib.redirect_stdout(text), contextlib.redirect_stderr(errors):
-            returned = run([*line.split(), "--bootstrap", self.bootstrap])
-        assert returned == code, (line, errors.getvalue())
-        return Outcome(returned, output.getvalue(), errors.getvalue())
+        return ottla(self.bootstrap, line, code)
 
     def produce(self, count: int, partition: int = 0) -> None:
         with Producer(self.bootstrap) as producer:
@@ -83,14 +98,14 @@ def check_acknowledgements(bootstrap: str, *, reports_in_flight: bool) -> None:
     queue = Queue(bootstrap, "decided")
     queue.produce(6)
     with queue.worker() as worker:
-        failed, good, bad = worker.poll(SECONDS_MAX, 3)
+        good, bad, failed = worker.poll(SECONDS_MAX, 3)
         worker.reject(bad)
         worker.accept(good)
         assert worker.renew()
         worker.release(failed)
         assert worker.commit() == []
-        assert _deliveries(worker.poll(SECONDS_MAX, 3)) == [(0, 2), (3, 1), (4, 1)]
-        assert (queue.column("start_offset"), queue.column("member_count")) == ([0], [1])
+        assert _deliveries(worker.poll(SECONDS_MAX, 3)) == [(2, 2), (3, 1), (4, 1)]
+        assert (queue.column("start_offset"), queue.column("member_count")) == ([2], [1])
         assert queue.column("lag") == [4]
         last_line = queue.ottla("group describe decided").lines[-1].split()
         assert last_line[6:] == (["3", "1x:2", "2x:1"] if reports_in_flight else ["-", "-"])
@@ -98,7 +113,7 @@ def check_acknowledgements(bootstrap: str, *, reports_in_flight: bool) -> None:
         assert "stop its consumers" in queue.ottla(reset, code=2).errors
         for command in ("delete decided", "delete-offsets decided decided"):
             assert "NON_EMPTY_GROUP" in queue.ottla(f"group {command} --execute", code=1).errors
-    assert sorted(one["offset"] for one in queue.consume(4)) == [0, 3, 4, 5]
+    assert sorted(one["offset"] for one in queue.consume(4)) == [2, 3, 4, 5]
 
 
 def check_reset_and_deletion(bootstrap: str) -> None:
@@ -127,3 +142,51 @@ def check_reset_and_deletion(bootstrap: str) -> None:
     queue.ottla("group reset-offsets managed --topic managed --to-earliest --execute")
     assert listed("classic")
     assert "another type" in queue.ottla("consume managed --share managed", code=1).errors
+
+
+def check_a_streams_group(bootstrap: str) -> None:
+    wide, _ = Queue(bootstrap, "clicks", partitions=2), Queue(bootstrap, "views")
+    wide.produce(4)
+    request = StreamsGroupHeartbeatRequest(
+        group_id="counter",
+        member_id="m",
+        rebalance_timeout_ms=60_000,
+        topology=Topology(0, [Subtopology("0", source_topics=["clicks", "views"])]),
+        active_tasks=[],
+        standby_tasks=[],
+        warmup_tasks=[],
+        process_id="p",
+    )
+    with Cluster(bootstrap, ClientOptions()) as cluster:
+        link = GroupCoordinatorLink(cluster, "counter")
+
+        def beat() -> None:
+            key = ApiKey.STREAMS_GROUP_HEARTBEAT
+            response = link.ask(key, request, StreamsGroupHeartbeatResponse)
+            link.check(response.error_code, message=response.error_message)
+
+        def tasks() -> Any:
+            cluster.retry("joining", beat)
+            return ottla(bootstrap, "group describe counter --json").json["members"][0]["tasks"]
+
+        eventually(tasks, {"active": ["0_0", "0_1"], "standby": [], "warmup": []})
+        shown = ottla(bootstrap, "group describe counter")
+        assert "0_0 0_1" in shown.text
+        assert [line.split() for line in shown.lines[-3:]] == [
+            ["clicks", "0", "-", "4", "-", "m"],
+            ["clicks", "1", "-", "0", "-", "m"],
+            ["views", "0", "-", "0", "-", "m"],
+        ]
+        request = StreamsGroupHeartbeatRequest("counter", "m", member_epoch=-1)
+        cluster.retry("leaving", beat)
+        link.forget()
+    reset = "group reset-offsets counter --topic clicks --to-offset 1 --execute"
+    assert "not a share group" in ottla(bootstrap, f"{reset} --share", code=2).errors
+    ottla(bootstrap, reset)
+    title = ottla(bootstrap, "group describe counter").lines[0]
+    assert title.startswith("Streams group counter is Empty")
+    assert title.endswith("total lag 3.")
+    assert "counter" in ottla(bootstrap, "group list --type streams").text
+    ottla(bootstrap, "group delete-offsets counter clicks:1 --execute")
+    assert ottla(bootstrap, "group delete counter --execute --json").json[0]["offsets"] == 1
+    assert "counter" not in ottla(bootstrap, "group list").text
