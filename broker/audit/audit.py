@@ -83,7 +83,9 @@ class Audit:
         row = CHANGES.get(spec.api_key)
         if row is not None:
             return dataclasses.replace(spec, handle=partial(self._change, spec, row))
-        if _CREATE_ON_DEMAND in ((one.operation, one.by_handler) for one in spec.access):
+        if spec.api_key is ApiKey.STREAMS_GROUP_HEARTBEAT:
+            spec = dataclasses.replace(spec, handle=partial(_listen, spec, self._look_for_topics))
+        elif _CREATE_ON_DEMAND in ((one.operation, one.by_handler) for one in spec.access):
             spec = dataclasses.replace(spec, handle=partial(self._find, spec))
         if spec.api_key in _LOGIN:
             return dataclasses.replace(spec, handle=partial(_listen, spec, self._look_at_login))
@@ -204,6 +206,18 @@ class Audit:
                     _entry(context, Operation.CREATE.name, ResourceType.TOPIC.name, topic.name, 0)
                 )
         return response
+
+    def _look_for_topics(
+        self,
+        spec: HandlerSpec,
+        services: BrokerServices,
+        context: RequestContext,
+        request: Any,
+        response: Any,
+    ) -> None:
+        """A streams group creates its missing repartition and changelog topics."""
+        for name in context.created_topics:
+            self._note(_entry(context, Operation.CREATE.name, ResourceType.TOPIC.name, name, 0))
 
     # --- APIs that check rights or passwords by themselves ---
 

@@ -35,6 +35,8 @@ class RequestContext:
     correlation_id: int
     client_id: str | None
     session: Session
+    created_topics: tuple[str, ...] = ()
+    """For the audit log: topics that the handler created, and that its response does not name."""
 
     def client(self) -> str:
         """The client as log lines name it."""

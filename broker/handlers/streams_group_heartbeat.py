@@ -173,6 +173,7 @@ async def _create(
     errors = await services.topic_creation.create_topics(
         services.controller, topics, context.client()
     )
+    context.created_topics = tuple(topic.name for topic in topics if topic.name not in errors)
     for name, refusal in errors.items():
         quota.give_back(name)
         if refusal.code is not ErrorCode.TOPIC_ALREADY_EXISTS:

@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from broker.audit.audit import Audit
+from broker.audit.entry import Entry
 from broker.control.requests import NewTopic, TopicResult
 from broker.control.topic_creation import TopicCreation
 from broker.groups.settings import GroupSettings
@@ -51,6 +53,7 @@ class Broker:
     def __init__(self, cluster: GroupCluster) -> None:
         self.cluster = cluster
         self.created: list[NewTopic] = []
+        self.audited: list[Entry] = []
         self.refusal: str | None = None
         self.services: Any = services_of(cluster)
         vars(self.services).update(controller=self, topic_creation=TopicCreation(), quotas=None)
@@ -67,7 +70,8 @@ class Broker:
         return [TopicResult(one.name, code, self.refusal, TOPIC_ID, 1, 1, {}) for one in topics]
 
     async def call(self, handler: ModuleType, request: Any, version: int | None = None) -> Any:
-        spec = handler.HANDLER
+        journal: Any = SimpleNamespace(note=self.audited.append)
+        spec = Audit(journal).heard(handler.HANDLER, has_authorizer=False)
         version = spec.max_version if version is None else version
         context = RequestContext(spec.api_key, version, 1, "c", Session("c", "CLIENTS", "::1"))
         try:
@@ -141,6 +145,7 @@ async def test_the_status_explains_a_failed_creation_and_only_created_topics_are
         broker.refusal = None
         await asyncio.gather(broker.call(heartbeat, STAY), broker.call(heartbeat, STAY))
         assert (len(broker.created), sum(charged)) == (1, 3)
+        assert [(one.operation, one.resource_name) for one in broker.audited] == [("CREATE", "log")]
 
 
 @in_loop
