@@ -189,7 +189,7 @@ def _response(
         member_epoch=result.member_epoch,
         heartbeat_interval_ms=result.heartbeat_interval_ms,
         task_offset_interval_ms=_TASK_OFFSET_INTERVAL_MS,
-        acceptable_recovery_lag=_ACCEPTABLE_RECOVERY_LAG,
+        acceptable_recovery_lag_long=_ACCEPTABLE_RECOVERY_LAG,
         status=[
             wire.Status(int(status), detail)
             for status, detail in result.statuses.items()

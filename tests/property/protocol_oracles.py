@@ -30,8 +30,6 @@ _ENTITIES = {
     TopicName: "topicName",
     TransactionalId: "transactionalId",
 }
-_KIO_NAMES = {"acceptable_recovery_lag_legacy": "acceptable_recovery_lag"}
-"""Fields that Kafka 4.4 renamed."""
 
 
 class Oracle(Protocol):
@@ -83,8 +81,7 @@ class KioOracle:
                 continue
             name = line.attribute
             # Durations lose their unit in the name: they are timedeltas.
-            known = _KIO_NAMES.get(name, name)
-            value = values.pop(known if known in values else known.removesuffix("_ms"))
+            value = values.pop(name if name in values else name.removesuffix("_ms"))
             if not line.structure:
                 tree[name] = _plain(line.type, value)
                 continue

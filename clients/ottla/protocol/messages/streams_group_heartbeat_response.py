@@ -80,16 +80,16 @@ class StreamsGroupHeartbeatResponse(Message):
     member_id: str = ""
     member_epoch: int = 0
     heartbeat_interval_ms: int = 0
-    acceptable_recovery_lag_legacy: int = 0
+    acceptable_recovery_lag: int = 0
     task_offset_interval_ms: int = 0
-    acceptable_recovery_lag: int = -1
     status: list[Status] | None = field(default_factory=list)
     active_tasks: list[TaskIds] | None = None
     standby_tasks: list[TaskIds] | None = None
     warmup_tasks: list[TaskIds] | None = None
-    topology_description_required: bool = False
     endpoint_information_epoch: int = 0
     partitions_by_user_endpoint: list[EndpointToPartitions] | None = None
+    acceptable_recovery_lag_long: int = -1
+    topology_description_required: bool = False
 
     MIN_VERSION: ClassVar[int] = 0
     MAX_VERSION: ClassVar[int] = 1
@@ -157,21 +157,21 @@ def _read_streams_group_heartbeat_response_flexible(
                 member_epoch,
                 heartbeat_interval_ms,
                 task_offset_interval_ms,
-                acceptable_recovery_lag,
+                acceptable_recovery_lag_long,
                 n,
             ) = _unpack_iiiqc(data, position)
             position += 21
-            acceptable_recovery_lag_legacy = 0
+            acceptable_recovery_lag = 0
         else:
             (
                 member_epoch,
                 heartbeat_interval_ms,
-                acceptable_recovery_lag_legacy,
+                acceptable_recovery_lag,
                 task_offset_interval_ms,
                 n,
             ) = _unpack_iiiic(data, position)
             position += 17
-            acceptable_recovery_lag = -1
+            acceptable_recovery_lag_long = -1
         if n > 127:
             n, position = long_uvarint(data, position, n)
         if n == 0:
@@ -231,16 +231,16 @@ def _read_streams_group_heartbeat_response_flexible(
                 member_id,
                 member_epoch,
                 heartbeat_interval_ms,
-                acceptable_recovery_lag_legacy,
-                task_offset_interval_ms,
                 acceptable_recovery_lag,
+                task_offset_interval_ms,
                 status,
                 active_tasks,
                 standby_tasks,
                 warmup_tasks,
-                topology_description_required,
                 endpoint_information_epoch,
                 partitions_by_user_endpoint,
+                acceptable_recovery_lag_long,
+                topology_description_required,
             )
         )
     return items, position
@@ -270,21 +270,19 @@ def _write_streams_group_heartbeat_response_flexible(
             write_uvarint(out, n)
         out += raw
         if version >= 1:
-            if item.acceptable_recovery_lag_legacy != 0:
-                raise absent_fault(
-                    "StreamsGroupHeartbeatResponse.acceptable_recovery_lag_legacy", version
-                )
+            if item.acceptable_recovery_lag != 0:
+                raise absent_fault("StreamsGroupHeartbeatResponse.acceptable_recovery_lag", version)
             out += _pack_iiiq(
                 item.member_epoch,
                 item.heartbeat_interval_ms,
                 item.task_offset_interval_ms,
-                item.acceptable_recovery_lag,
+                item.acceptable_recovery_lag_long,
             )
         else:
             out += _pack_iiii(
                 item.member_epoch,
                 item.heartbeat_interval_ms,
-                item.acceptable_recovery_lag_legacy,
+                item.acceptable_recovery_lag,
                 item.task_offset_interval_ms,
             )
         values_status = item.status
