@@ -24,23 +24,23 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x62roker/generated/shares.proto\x12\x0fottla.shares.v1\"Q\n\x0cStateRequest\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12.\n\noperations\x18\x02 \x03(\x0b\x32\x1a.ottla.shares.v1.Operation\"\xb8\x01\n\tOperation\x12\x0c\n\x04kind\x18\x01 \x01(\x05\x12\x10\n\x08group_id\x18\x02 \x01(\t\x12\x10\n\x08topic_id\x18\x03 \x01(\x0c\x12\x11\n\tpartition\x18\x04 \x01(\x05\x12\x13\n\x0bstate_epoch\x18\x05 \x01(\x05\x12\x14\n\x0cleader_epoch\x18\x06 \x01(\x05\x12\x19\n\x0cstart_offset\x18\x07 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x62\x61tches\x18\x08 \x03(\x03\x42\x0f\n\r_start_offset\";\n\rStateResponse\x12*\n\x08outcomes\x18\x01 \x03(\x0b\x32\x18.ottla.shares.v1.Outcome\"[\n\x07Outcome\x12\x12\n\nerror_code\x18\x01 \x01(\x05\x12\x15\n\rerror_message\x18\x02 \x01(\t\x12%\n\x05state\x18\x03 \x01(\x0b\x32\x16.ottla.shares.v1.State\"\x85\x01\n\x05State\x12\x13\n\x0bstate_epoch\x18\x01 \x01(\x05\x12\x19\n\x0cleader_epoch\x18\x02 \x01(\x05H\x00\x88\x01\x01\x12\x19\n\x0cstart_offset\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x0f\n\x07\x62\x61tches\x18\x04 \x03(\x03\x42\x0f\n\r_leader_epochB\x0f\n\r_start_offset\"G\n\x0f\x44\x65\x61\x64LetterBatch\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0f\n\x07records\x18\x03 \x01(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x62roker/generated/shares.proto\x12\x0fottla.shares.v1\"\x87\x01\n\x0cStateRequest\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12.\n\noperations\x18\x02 \x03(\x0b\x32\x1a.ottla.shares.v1.Operation\x12\x1e\n\x11\x63oordinator_epoch\x18\x03 \x01(\x05H\x00\x88\x01\x01\x42\x14\n\x12_coordinator_epoch\"\xb8\x01\n\tOperation\x12\x0c\n\x04kind\x18\x01 \x01(\x05\x12\x10\n\x08group_id\x18\x02 \x01(\t\x12\x10\n\x08topic_id\x18\x03 \x01(\x0c\x12\x11\n\tpartition\x18\x04 \x01(\x05\x12\x13\n\x0bstate_epoch\x18\x05 \x01(\x05\x12\x14\n\x0cleader_epoch\x18\x06 \x01(\x05\x12\x19\n\x0cstart_offset\x18\x07 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x62\x61tches\x18\x08 \x03(\x03\x42\x0f\n\r_start_offset\";\n\rStateResponse\x12*\n\x08outcomes\x18\x01 \x03(\x0b\x32\x18.ottla.shares.v1.Outcome\"[\n\x07Outcome\x12\x12\n\nerror_code\x18\x01 \x01(\x05\x12\x15\n\rerror_message\x18\x02 \x01(\t\x12%\n\x05state\x18\x03 \x01(\x0b\x32\x16.ottla.shares.v1.State\"\x85\x01\n\x05State\x12\x13\n\x0bstate_epoch\x18\x01 \x01(\x05\x12\x19\n\x0cleader_epoch\x18\x02 \x01(\x05H\x00\x88\x01\x01\x12\x19\n\x0cstart_offset\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x0f\n\x07\x62\x61tches\x18\x04 \x03(\x03\x42\x0f\n\r_leader_epochB\x0f\n\r_start_offset\"G\n\x0f\x44\x65\x61\x64LetterBatch\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0f\n\x07records\x18\x03 \x01(\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'broker.generated.shares_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_STATEREQUEST']._serialized_start=50
-  _globals['_STATEREQUEST']._serialized_end=131
-  _globals['_OPERATION']._serialized_start=134
-  _globals['_OPERATION']._serialized_end=318
-  _globals['_STATERESPONSE']._serialized_start=320
-  _globals['_STATERESPONSE']._serialized_end=379
-  _globals['_OUTCOME']._serialized_start=381
-  _globals['_OUTCOME']._serialized_end=472
-  _globals['_STATE']._serialized_start=475
-  _globals['_STATE']._serialized_end=608
-  _globals['_DEADLETTERBATCH']._serialized_start=610
-  _globals['_DEADLETTERBATCH']._serialized_end=681
+  _globals['_STATEREQUEST']._serialized_start=51
+  _globals['_STATEREQUEST']._serialized_end=186
+  _globals['_OPERATION']._serialized_start=189
+  _globals['_OPERATION']._serialized_end=373
+  _globals['_STATERESPONSE']._serialized_start=375
+  _globals['_STATERESPONSE']._serialized_end=434
+  _globals['_OUTCOME']._serialized_start=436
+  _globals['_OUTCOME']._serialized_end=527
+  _globals['_STATE']._serialized_start=530
+  _globals['_STATE']._serialized_end=663
+  _globals['_DEADLETTERBATCH']._serialized_start=665
+  _globals['_DEADLETTERBATCH']._serialized_end=736
 # @@protoc_insertion_point(module_scope)

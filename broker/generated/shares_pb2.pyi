@@ -26,8 +26,11 @@ class StateRequest(_message.Message):
 
     PARTITION_FIELD_NUMBER: _builtins.int
     OPERATIONS_FIELD_NUMBER: _builtins.int
+    COORDINATOR_EPOCH_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """The partition of __share_group_state to which all keys belong."""
+    coordinator_epoch: _builtins.int
+    """The leader epoch of that partition. If it is set, a coordinator in another epoch refuses."""
     @_builtins.property
     def operations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Operation]: ...
     def __init__(
@@ -35,12 +38,15 @@ class StateRequest(_message.Message):
         *,
         partition: _builtins.int = ...,
         operations: _abc.Iterable[Global___Operation] | None = ...,
+        coordinator_epoch: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_coordinator_epoch", b"_coordinator_epoch", "coordinator_epoch", b"coordinator_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["operations", b"operations", "partition", b"partition"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_coordinator_epoch", b"_coordinator_epoch", "coordinator_epoch", b"coordinator_epoch", "operations", b"operations", "partition", b"partition"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__coordinator_epoch: _TypeAlias = _typing.Literal["coordinator_epoch"]  # noqa: Y015
+    _WhichOneofArgType__coordinator_epoch: _TypeAlias = _typing.Literal["_coordinator_epoch", b"_coordinator_epoch"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__coordinator_epoch) -> _WhichOneofReturnType__coordinator_epoch | None: ...
 
 Global___StateRequest: _TypeAlias = StateRequest  # noqa: Y015
 

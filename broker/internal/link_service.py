@@ -1,4 +1,8 @@
-"""Serves the calls that other brokers make through `links`."""
+"""Serves the calls that other brokers make through `links`.
+
+The calls of one broker begin in the order in which it sent them. A new link therefore ends the
+former one, on which a call may still be delayed. The caller sends nothing until it is accepted.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +17,7 @@ from google.protobuf.message import DecodeError as ProtobufDecodeError
 from broker.generated.links_pb2 import Call, Reply
 from broker.internal.links import SERVICE
 from broker.internal.server import CallContext, GrpcServer
+from broker.internal.stream import Http2Stream
 from ottla.core.errors import ErrorCode, ProtocolError
 
 HELLO_SECONDS_MAX: Final = 10.0
@@ -30,6 +35,8 @@ class LinkService:
         self._node_id = node_id
         self._cluster_id = cluster_id
         self._serve = serve
+        self._streams: dict[int, Http2Stream] = {}
+        """The latest link of each broker, while it is open."""
 
     def add_to_server(self, server: GrpcServer) -> None:
         handler: grpc.RpcMethodHandler[Call, Reply] = grpc.stream_stream_rpc_method_handler(
@@ -40,9 +47,18 @@ class LinkService:
         )
 
     async def _serve_link(self, _requests: object, context: CallContext) -> None:
-        if (fault := await self._hello_fault(context)) is not None:
-            await context.abort(grpc.StatusCode.PERMISSION_DENIED, fault)
-        await context.write(Reply())
+        sender_id = await self._identify(context)
+        if (former := self._streams.get(sender_id)) is not None:
+            former.cancel()
+        stream = self._streams[sender_id] = context.open_stream()
+        try:
+            await context.write(Reply())
+            await self._serve_calls(context)
+        finally:
+            if self._streams.get(sender_id) is stream:
+                del self._streams[sender_id]
+
+    async def _serve_calls(self, context: CallContext) -> None:
         slots = asyncio.Semaphore(CALLS_MAX)
         writing = asyncio.Lock()
 
@@ -57,17 +73,23 @@ class LinkService:
                 await slots.acquire()
                 tasks.create_task(respond(call))
 
-    async def _hello_fault(self, context: CallContext) -> str | None:
+    async def _identify(self, context: CallContext) -> int:
+        """Read the hello and return the caller's node id, or refuse the link."""
         try:
             async with asyncio.timeout(HELLO_SECONDS_MAX):
                 first = await context.read()
         except TimeoutError:
             first = grpc.aio.EOF
+        fault: str | None
         if first is grpc.aio.EOF:
-            return "the caller sent no hello"
-        if first.hello.cluster_id != self._cluster_id or first.hello.receiver_id != self._node_id:
-            return "the call is for another broker or cluster"
-        return context.fault_as(first.hello.sender_id)
+            fault = "the caller sent no hello"
+        elif first.hello.cluster_id != self._cluster_id or first.hello.receiver_id != self._node_id:
+            fault = "the call is for another broker or cluster"
+        else:
+            fault = context.fault_as(first.hello.sender_id)
+        if fault is not None:
+            await context.abort(grpc.StatusCode.PERMISSION_DENIED, fault)
+        return int(first.hello.sender_id)
 
     async def _reply(self, call: Call) -> Reply:
         try:

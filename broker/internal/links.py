@@ -112,7 +112,7 @@ class _Link:
         self._unsent[number] = request
         self._has_unsent.set()
         try:
-            reply = await future
+            reply: Reply | None = await future
         finally:
             del self._waiting[number]
             self._unsent.pop(number, None)

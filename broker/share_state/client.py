@@ -165,13 +165,13 @@ class ShareStateClient(Submitter):
         leader_id = None
         if topic is not None and index < len(topic.partitions):
             leader_id = topic.partitions[index].leader_id
-        if leader_id is None:
+        if topic is None or leader_id is None:
             raise ProtocolError(
                 ErrorCode.NOT_COORDINATOR, f"{self._local.topic.name}-{index} has no leader"
             )
         if leader_id == self._node_id:
             return await self._local.execute(index, operations)
-        request = wire.encode_request(index, operations)
+        request = wire.encode_request(index, operations, topic.partitions[index].leader_epoch)
         timeout_ms = self._local.settings.write_timeout_ms + NETWORK_MS_MAX
         try:
             async with asyncio.timeout(timeout_ms / 1000):

@@ -97,7 +97,14 @@ class ShareCoordinator:
 
     async def serve(self, request: bytes) -> bytes:
         """`execute` for another broker."""
-        return wire.encode_response(await self.execute(*wire.decode_request(request)))
+        index, operations, coordinator_epoch = wire.decode_request(request)
+        # A delayed request must not follow those that another coordinator has served meanwhile.
+        if coordinator_epoch not in (None, self.runtime.leader_epoch(index)):
+            raise ProtocolError(
+                ErrorCode.NOT_COORDINATOR,
+                f"the broker does not lead {SHARE_STATE_TOPIC}-{index} in that leader epoch",
+            )
+        return wire.encode_response(await self.execute(index, operations))
 
     async def run(self) -> None:
         """Load and prune partitions until cancelled."""

@@ -14,8 +14,10 @@ from broker.share_state.seams import DeliveryState, ShareKey, ShareState, StateB
 from ottla.core.errors import ErrorCode, ProtocolError
 
 
-def encode_request(index: int, operations: Sequence[Operation]) -> bytes:
-    request = pb.StateRequest(partition=index)
+def encode_request(
+    index: int, operations: Sequence[Operation], coordinator_epoch: int | None = None
+) -> bytes:
+    request = pb.StateRequest(partition=index, coordinator_epoch=coordinator_epoch)
     for one in operations:
         request.operations.add(
             kind=one.kind,
@@ -30,15 +32,15 @@ def encode_request(index: int, operations: Sequence[Operation]) -> bytes:
     return request.SerializeToString()
 
 
-def decode_request(data: bytes) -> tuple[int, list[Operation]]:
-    """INVALID_REQUEST if the request is damaged or too large."""
+def decode_request(data: bytes) -> tuple[int, list[Operation], int | None]:
+    """The inverse of `encode_request`. INVALID_REQUEST if the request is damaged or too large."""
     try:
         request = pb.StateRequest.FromString(data)
         if len(request.operations) > OPERATIONS_MAX:
             raise ValueError(f"more than {OPERATIONS_MAX} operations")
         if sum(len(one.batches) for one in request.operations) > 4 * BATCHES_MAX:
             raise ValueError(f"more than {BATCHES_MAX} batches")
-        return request.partition, [
+        operations = [
             Operation(
                 Kind(one.kind),
                 ShareKey(one.group_id, one.topic_id, one.partition),
@@ -53,6 +55,8 @@ def decode_request(data: bytes) -> tuple[int, list[Operation]]:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, f"an invalid request to the share coordinator: {error}"
         ) from error
+    has_epoch = request.HasField("coordinator_epoch")
+    return request.partition, operations, request.coordinator_epoch if has_epoch else None
 
 
 def encode_response(outcomes: Sequence[Outcome]) -> bytes:

@@ -108,7 +108,7 @@ def test_the_state_equals_the_model_through_reloads_and_pruning(
         for _ in range(chance.randint(1, 4)):
             operations.append(any_operation(chance, models))
             wanted.append(expected(models, operations[-1]))
-        _, received = wire.decode_request(wire.encode_request(0, operations))
+        _, received, _ = wire.decode_request(wire.encode_request(0, operations))
         response = wire.encode_response(states.execute(*received))
         assert [as_model(one) for one in wire.decode_response(response, len(wanted))] == wanted
         if chance.random() < 0.2:  # one step of pruning, between the writes

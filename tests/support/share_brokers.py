@@ -45,11 +45,13 @@ class Network:
     def __init__(self) -> None:
         self.services: dict[int, Callable[[bytes], Awaitable[bytes]]] = {}
         self.calls = 0
+        self.last_request = b""
         self.responses_to_lose = 0
         self.is_down = False
 
     async def call(self, broker_id: int, request: bytes) -> bytes:
         self.calls += 1
+        self.last_request = request
         if not self.is_down:
             response = await self.services[broker_id](request)
             if not self.responses_to_lose:

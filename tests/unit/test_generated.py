@@ -17,6 +17,8 @@ CONTRACTS = {
     "replication": "broker",
     "transactions": "broker",
     "high_watermarks": "broker",
+    "links": "broker",
+    "shares": "broker",
 }
 
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 
 import pytest
@@ -86,6 +86,18 @@ async def test_calls_fail_as_soon_as_their_broker_is_fenced() -> None:
         metadata.apply([replace(metadata.state.brokers[2], fenced=True)], 2, 1)
         with pytest.raises(ProtocolError, match="NETWORK_EXCEPTION"):
             await waiting
+
+
+@in_loop
+async def test_a_new_link_of_a_broker_ends_its_former_one() -> None:
+    metadata = MetadataCache()
+    async with linked(metadata=metadata) as former:
+        waiting = asyncio.create_task(former.call(2, b"wait"))
+        await former.call(2, b"a")
+        with closing(Links("Test", 1, "c", metadata, lambda: None)) as latest:
+            assert await latest.call(2, b"b") == b"B"
+            with pytest.raises(ProtocolError, match="NETWORK_EXCEPTION"):
+                await waiting
 
 
 @pytest.mark.parametrize("receiver", [(3, "c"), (2, "other")])

@@ -107,6 +107,19 @@ async def test_a_retry_keeps_its_place_and_a_cancelled_operation_is_dropped() ->
 
 
 @in_loop
+async def test_a_write_for_a_former_coordinator_does_not_reach_a_new_group() -> None:
+    async with share_brokers() as brokers:
+        await lead(brokers.one)
+        await brokers.one.states.write(KEY, 0, 0, 9, ())
+        delayed = brokers.state_network.last_request
+        brokers.change(STATE, leader_epoch=2)
+        await brokers.one.states.delete(KEY)
+        await lead(brokers.one)
+        with pytest.raises(ProtocolError, match="NOT_COORDINATOR"):
+            await brokers.two.coordinator.serve(delayed)
+
+
+@in_loop
 async def test_retries_and_queues_have_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     async with share_brokers() as brokers:
         await lead(brokers.one)
