@@ -11,7 +11,7 @@ from ottla.protocol.api import ApiKey
 from tests.support.command_line import CommandLine
 from tests.support.fake_shares import FakeShares
 
-COMMAND = ("consume", "jobs", "--share", "workers")
+COMMAND = ("consume", "jobs", "--share", "workers", "--timeout", "2")
 
 
 @pytest.fixture
@@ -22,7 +22,7 @@ def ottla(monkeypatch: pytest.MonkeyPatch) -> CommandLine:
 def test_a_count_limit_acquires_no_further_record(ottla):
     assert ottla(*COMMAND, "-n", "4").lines == ["0-0", "0-1", "0-2", "1-0"]
     assert len(ottla.kafka.deliveries) == len(ottla.kafka.finished) == 4
-    assert ottla(*COMMAND, "--timeout", "2").lines == ["1-1", "1-2"]
+    assert ottla(*COMMAND).lines == ["1-1", "1-2"]
 
 
 def test_a_record_that_is_not_printed_is_delivered_again(ottla, monkeypatch):
