@@ -1,0 +1,1 @@
+"""Dead letters: their headers, and how `ottla dlt` reads and retries them."""
