@@ -16,6 +16,7 @@ import sys
 import threading
 from collections.abc import Iterator, Sequence
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 from broker.node_settings import NodeSettings
@@ -88,6 +89,7 @@ def build_parser() -> argparse.ArgumentParser:
         "--new-cluster-id", action="store_true", help="print a new cluster.id and end"
     )
     parser.add_argument("--launcher", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--test-control", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("--version", action="version", version=f"ottla-server {__version__}")
     return parser
 
@@ -131,6 +133,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
             join=options.join,
             exit_with_parent=options.exit_with_parent,
             first_users=first_users,
+            test_control=options.test_control,
         )
     except ConfigError as error:
         logger.error("%s", error)
@@ -279,6 +282,7 @@ def _run(
     join: bool,
     exit_with_parent: bool,
     first_users: FirstUsers | None,
+    test_control: Path | None,
 ) -> None:
     import uvloop
 
@@ -297,7 +301,12 @@ def _run(
         # What is alive now lives for ever: the collector need not look at it again.
         gc.freeze()
         gc.enable()  # the command imports without it
-        await node.run(stop)
+        async with contextlib.AsyncExitStack() as stack:
+            if test_control is not None:
+                from broker.testing.channel import controlled
+
+                await stack.enter_async_context(controlled(node.parts, test_control))
+            await node.run(stop)
 
     os.umask(0o077)
     _raise_descriptor_limit()

@@ -64,6 +64,10 @@ class Node:
         elif first_users is not None:
             logger.warning("--add-user has no effect, because this node is no controller")
 
+    @property
+    def parts(self) -> NodeParts:
+        return self._parts
+
     async def run(self, stop: asyncio.Event) -> None:
         """Serve until `stop` is set. ConfigError in one sentence for what cannot be served with;
         whatever else ends a room ends the node."""

@@ -7,6 +7,7 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import NamedTuple
 
 from broker.broker_rooms import BrokerRooms, compactor
 from broker.certificates import Renewed
@@ -28,6 +29,14 @@ from storage.work_counts import WorkCounts
 logger = logging.getLogger(__name__)
 
 LONELY_DRAIN_MS_MAX = 300
+
+
+class RunningBroker(NamedTuple):
+    """The parts of a broker that has registered."""
+
+    rooms: BrokerRooms
+    logs: LogManager
+    server: Server
 
 
 class BrokerRole:
@@ -134,6 +143,7 @@ class BrokerRole:
         )
         server.connection_delay_ms = broker.connection_rates.delay_ms
         self._parts.metrics.add_broker(broker, logs, server, compaction, self._parts.clock)
+        self._parts.on_broker(RunningBroker(broker, logs, server))
         await server.start()
         # What it is elected for once it is unfenced, it must be able to serve.
         if not await _until(broker.replicas.opened, stop):

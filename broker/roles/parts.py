@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
-from typing import Any, Final
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, Final
 
 from broker.certificates import Renewed
 from broker.http.readiness import Readiness
@@ -12,6 +12,9 @@ from broker.metrics.route import MetricsRoute
 from broker.node_settings import NodeSettings
 from ottla.core.clock import SystemClock
 from storage.vfs import OsVfs
+
+if TYPE_CHECKING:
+    from broker.roles.broker import RunningBroker
 
 STOPS: Final = "the node is stopping"
 """The stage of a node that is not ready because it stops."""
@@ -27,6 +30,8 @@ class NodeParts:
         self.readiness = Readiness()
         self.metrics = MetricsRoute()
         self.certificates: list[Renewed[Any]] = []
+        self.on_broker: Callable[[RunningBroker], None] = lambda broker: None
+        """Called once, before the broker serves clients."""
         self._tasks: list[asyncio.Task[None]] = []
 
     def start(self, group: asyncio.TaskGroup, work: Coroutine[Any, Any, None]) -> None:

@@ -28,7 +28,7 @@ import shutil
 import signal
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -236,10 +236,18 @@ class LocalCluster:
             if self.process(node.node_id) is None:
                 self._check_node_ports(node)
 
-    def start(self, node_id: int, *, tied: bool = False, tied_to: int | None = None) -> NodeProcess:
+    def start(
+        self,
+        node_id: int,
+        *,
+        tied: bool = False,
+        tied_to: int | None = None,
+        arguments: Sequence[str] = (),
+    ) -> NodeProcess:
         """Start one node. With `tied`, the node ends when this process ends, for whatever reason.
 
         `tied_to` is a file descriptor: the node ends when its other side closes (tether.py).
+        `arguments` are added to the node's command line.
         """
         node = self.plan.node(node_id)
         if self.process(node_id) is not None:
@@ -247,12 +255,12 @@ class LocalCluster:
         self._check_node_ports(node)
         if self.plan.secure:
             write_secure_files(self.directory, self.plan)
-        prepared = self._prepare(node, tied=tied or tied_to is not None)
+        prepared = self._prepare(node, arguments, tied=tied or tied_to is not None)
         process = self._processes[node_id] = start_node(node_id, *prepared, tied_to)
         self.save()
         return process
 
-    def start_all(self, *, tied: bool = False) -> None:
+    def start_all(self, *, tied: bool = False, arguments: Sequence[str] = ()) -> None:
         """Start every node that does not run, through the launcher if there is one."""
         stopped = [node for node in self.plan.nodes if self.process(node.node_id) is None]
         if not stopped:
@@ -267,7 +275,8 @@ class LocalCluster:
         try:
             for node in stopped:
                 start = start_node if launcher is None else launcher.start_node
-                self._processes[node.node_id] = start(node.node_id, *self._prepare(node, tied=tied))
+                prepared = self._prepare(node, arguments, tied=tied)
+                self._processes[node.node_id] = start(node.node_id, *prepared)
         finally:
             self.save()
 
@@ -404,7 +413,9 @@ class LocalCluster:
             if (self.directory / IGNORE_FILE).read_text("utf-8") in (_IGNORED, _IGNORED_BEFORE):
                 (self.directory / IGNORE_FILE).unlink()
 
-    def _prepare(self, node: NodePlan, *, tied: bool) -> tuple[Path, Path, list[str]]:
+    def _prepare(
+        self, node: NodePlan, added: Sequence[str], *, tied: bool
+    ) -> tuple[Path, Path, list[str]]:
         """Write a node's settings. Return their file, the file for output, and the arguments."""
         folder = self.folder(node.node_id)
         folder.mkdir(mode=0o700, exist_ok=True)
@@ -418,7 +429,7 @@ class LocalCluster:
             if self.plan.secure and node in self.plan.voters:
                 password_file = str((self.directory / PASSWORD_FILE).resolve())
                 arguments += ["--add-user", ADMINISTRATOR, "--password-file", password_file]
-        return settings_file.resolve(), folder.resolve() / "output.log", arguments
+        return settings_file.resolve(), folder.resolve() / "output.log", [*arguments, *added]
 
     def _end(self, processes: Mapping[int, NodeProcess | None], timeout_seconds: float) -> bool:
         deadline = time.monotonic() + timeout_seconds

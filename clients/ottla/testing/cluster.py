@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import random
 import shutil
-import signal
 import tempfile
 import time
 from collections.abc import Mapping
@@ -18,6 +17,7 @@ from ottla.client.security import Security
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.local.cluster import LocalCluster
+from ottla.local.control import Control
 from ottla.local.health import brokers_seen
 from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, SettingValue, plan_on_ports
 from ottla.local.ports import free_ports
@@ -58,6 +58,7 @@ class Cluster:
         self._temporary: Path | None = None
         self._local: LocalCluster | None = None
         self._security: Security | None = None
+        self._control = Control(lambda: self._cluster)
 
     def __enter__(self) -> Self:
         try:
@@ -80,6 +81,7 @@ class Cluster:
         if self._local is not None:
             self._local.kill_all()
         self._local = None
+        self._control.close()
         if self._temporary is not None:
             shutil.rmtree(self._temporary, ignore_errors=True)
             self._temporary = None
@@ -164,21 +166,21 @@ class Cluster:
 
     def pause(self, node_id: int) -> None:
         """SIGSTOP: the node does nothing until `resume`, but its connections stay open."""
-        self._cluster.signal(node_id, signal.SIGSTOP)
+        self._control.pause(node_id)
 
     def resume(self, node_id: int) -> None:
         """SIGCONT: a paused node continues."""
-        self._cluster.signal(node_id, signal.SIGCONT)
+        self._control.resume(node_id)
 
     def start(self, node_id: int, *, wait: bool = True) -> None:
         """Start a node that does not run and, with `wait`, wait until it serves."""
-        self._cluster.start(node_id, tied=True)
+        self._control.start(node_id)
         if wait:
             self.wait_serving(node_id)
 
     def start_all(self) -> None:
         """Start every node that does not run and wait until all serve."""
-        self._cluster.start_all(tied=True)
+        self._control.start_all()
         self._wait_ready()
 
     def restart(self, node_id: int, *, wait: bool = True) -> None:
