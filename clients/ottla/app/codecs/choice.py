@@ -1,0 +1,75 @@
+"""Chooses the codec for an annotation or for a value."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from types import NoneType, UnionType
+from typing import Annotated, Any, Union, get_args, get_origin
+
+from ottla.app.codecs import plain
+from ottla.app.codecs.errors import reason, type_name
+from ottla.app.codecs.formats import Format
+from ottla.app.codecs.registry import SchemaRegistry
+from ottla.core.errors import ConfigError
+
+
+@dataclass(frozen=True, slots=True)
+class Codec:
+    """Any thread may call the functions. With a `format`, both may raise `SchemaPending`."""
+
+    decode: Callable[[bytes | None], Any]
+    """UndecodableError: the record is at fault."""
+    encode: Callable[[Any, str], bytes | None]
+    """Receives the value and the topic. EncodeError: the value is at fault."""
+    format: Format | None = None
+
+
+def codec_for(annotation: Any, registry: SchemaRegistry | None = None) -> Codec:
+    """The codec for a resolved annotation. ConfigError: the annotation is not supported."""
+    kind, is_optional, _ = _split(annotation)
+    try:
+        return Codec(plain.decoder(kind, is_optional), plain.encode)
+    except (TypeError, NameError) as error:
+        raise ConfigError(
+            f"the type {type_name(kind)} is not supported: {reason(error)}; use bytes, str, dict, "
+            "or a dataclass, pydantic model or msgspec struct from the top level of a module"
+        ) from error
+
+
+def encode(
+    value: Any,
+    topic: str = "",
+    format: Format | None = None,
+    registry: SchemaRegistry | None = None,
+) -> bytes | None:
+    """The bytes of a value. EncodeError; with a format also ConfigError and SchemaPending."""
+    return plain.encode(value, topic)
+
+
+def _split(annotation: Any) -> tuple[Any, bool, Format | None]:
+    """The type, whether it allows None, and its format."""
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        kind, is_optional, format = _split(arguments[0])
+        for mark in arguments[1:]:
+            if isinstance(mark, type) and issubclass(mark, Format):
+                mark = mark()
+            if isinstance(mark, Format):
+                format = mark
+            elif kind not in (bytes, str):
+                kind = Annotated[kind, mark]
+        return kind, is_optional, format
+    if origin in (Union, UnionType):
+        kinds, optional, formats = zip(
+            *(_split(one) for one in arguments if one is not NoneType), strict=True
+        )
+        if len(set(formats)) > 1:
+            raise ConfigError(f"the members of {annotation} have different formats; choose one")
+        return Union[kinds], NoneType in arguments or any(optional), formats[0]  # noqa: UP007
+    for link in ("__supertype__", "__value__"):  # NewType, and the statement `type`
+        if origin is None and hasattr(annotation, link):
+            return _split(getattr(annotation, link))
+    if annotation in (Any, object, None, NoneType):
+        return Any, True, None
+    return annotation, False, None

@@ -1,0 +1,91 @@
+"""Validates and writes typed values: with pydantic if a type has its models, else with msgspec.
+
+pydantic is never imported first here. An application that has its models has imported it.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+from msgspec import inspect as nodes
+
+from ottla.app.codecs.errors import type_name
+
+
+@dataclass(frozen=True, slots=True)
+class Model:
+    """The operations on one type. They raise the errors of their library."""
+
+    from_json: Callable[[bytes], Any]
+    from_builtins: Callable[[Any], Any]
+    json_schema: Callable[[], dict[str, Any]]
+
+
+def model_of(kind: Any) -> Model:
+    """TypeError or NameError: the type, or a type inside it, is not supported."""
+    if _has_pydantic_part(kind):
+        from pydantic import TypeAdapter
+
+        adapter = TypeAdapter(kind)
+        adapter.rebuild()  # reports names that cannot be resolved
+        return Model(adapter.validate_json, adapter.validate_python, adapter.json_schema)
+    parts = list(_parts(nodes.type_info(kind), set()))
+    for part in parts:
+        if isinstance(part, nodes.CustomType) and not (part.cls is object or is_pydantic(part.cls)):
+            raise TypeError(f"{type_name(part.cls)} has no JSON form")
+    return Model(
+        msgspec.json.Decoder(kind, dec_hook=_to_pydantic).decode,
+        lambda value: msgspec.convert(value, kind, str_keys=True, dec_hook=_to_pydantic),
+        lambda: msgspec.json.schema(kind, schema_hook=lambda cls: cls.model_json_schema()),
+    )
+
+
+def is_pydantic(kind: object) -> bool:
+    """Whether `kind` is a model or a dataclass of pydantic 2."""
+    return isinstance(kind, type) and hasattr(kind, "__pydantic_validator__")
+
+
+def is_protobuf(kind: object) -> bool:
+    """Whether `kind` is a generated Protobuf message."""
+    module = sys.modules.get("google.protobuf.message")
+    return module is not None and isinstance(kind, type) and issubclass(kind, module.Message)
+
+
+def to_json(value: Any) -> bytes:
+    """The JSON of any supported value."""
+    if hasattr(value, "__pydantic_serializer__"):
+        return bytes(value.__pydantic_serializer__.to_json(value, by_alias=True))
+    return _encoder.encode(value)
+
+
+def _has_pydantic_part(kind: Any) -> bool:
+    if hasattr(kind, "__value__"):  # the statement `type`, which may be recursive
+        return is_pydantic(kind.__value__)
+    return is_pydantic(kind) or any(map(_has_pydantic_part, getattr(kind, "__args__", ())))
+
+
+def _parts(node: object, seen: set[int]) -> Iterator[object]:
+    if isinstance(node, tuple):
+        for item in node:
+            yield from _parts(item, seen)
+    elif isinstance(node, nodes.Type | nodes.Field) and id(node) not in seen:
+        seen.add(id(node))
+        yield node
+        yield from _parts(msgspec.structs.astuple(node), seen)
+
+
+def _to_pydantic(kind: Any, value: object) -> Any:
+    return value if kind is object else kind.__pydantic_validator__.validate_python(value)
+
+
+def _from_pydantic(value: object) -> msgspec.Raw:
+    if not is_pydantic(type(value)):
+        raise TypeError(f"{type_name(type(value))} has no JSON form")
+    return msgspec.Raw(to_json(value))
+
+
+_encoder = msgspec.json.Encoder(enc_hook=_from_pydantic)

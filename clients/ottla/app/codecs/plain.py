@@ -1,0 +1,76 @@
+"""Values without a schema registry: bytes, UTF-8 text, JSON and bare Protobuf."""
+
+from __future__ import annotations
+
+from codecs import BOM_UTF8
+from collections.abc import Callable
+from enum import Enum
+from typing import Any
+
+from ottla.app.codecs.errors import EncodeError, UndecodableError, reason, type_name
+from ottla.app.codecs.models import is_protobuf, model_of, to_json
+
+
+def decoder(kind: Any, is_optional: bool) -> Callable[[bytes | None], Any]:
+    """TypeError or NameError: the type is not supported."""
+    parse: Callable[[bytes], Any]
+    is_json = False
+    if kind in (bytes, bytearray, memoryview):
+        parse = kind
+    elif kind is str:
+        parse = bytes.decode
+    elif is_protobuf(kind):
+        parse = kind.FromString
+    else:
+        parse, is_json = model_of(kind | None if is_optional else kind).from_json, True
+
+    def decode(data: bytes | None) -> Any:
+        if data is None:
+            if is_optional:
+                return None
+            raise unexpected_tombstone(kind)
+        try:
+            try:
+                return parse(data)
+            except Exception:
+                if not (is_json and data.startswith(BOM_UTF8)):
+                    raise
+            return parse(data.removeprefix(BOM_UTF8))
+        except Exception as error:  # a validator of the user may raise anything
+            text = f"the value is not a valid {type_name(kind)}: {reason(error)}"
+            if data.startswith(b"\0\0"):
+                text += "; if it uses a schema registry, annotate it as in Annotated[T, Avro()]"
+            raise UndecodableError(text) from error
+
+    return decode
+
+
+def unexpected_tombstone(kind: object) -> UndecodableError:
+    """The error for a record without a value."""
+    return UndecodableError(
+        f"the record is a tombstone; annotate it as '{type_name(kind)} | None' to receive those"
+    )
+
+
+def encode(value: Any, topic: str = "") -> bytes | None:
+    """The bytes of a value, in the format that its type implies. None is a tombstone."""
+    if value is None or type(value) is bytes:
+        return value
+    try:
+        if type(value) is dict:
+            return to_json(value)
+        if isinstance(value, str) and not isinstance(value, Enum):
+            return value.encode()
+        if isinstance(value, (bytes, bytearray, memoryview)):
+            return bytes(value)
+        if hasattr(value, "SerializeToString"):
+            return bytes(value.SerializeToString())
+        return to_json(value)
+    except Exception as error:
+        raise unencodable(value, topic, error) from error
+
+
+def unencodable(value: object, topic: str, error: Exception) -> EncodeError:
+    """The error for a value that a library refuses to write."""
+    place = f" for topic {topic}" if topic else ""
+    return EncodeError(f"cannot encode the {type_name(type(value))}{place}: {reason(error)}")
