@@ -32,7 +32,7 @@ from tests.benchmark.compare.system import NODES, until
 
 CONSUMERS = 10
 SIZE = 1_000
-BACKLOG = 60_000
+BACKLOG = 100_000
 RATE = 1_000
 LOW_RATE = 50
 """Records a second that leave even a small machine partly idle."""

@@ -64,7 +64,7 @@ class ShareOracle:
         self._counts[f"share state: {kind}s"] += 1
         history = self.current.get(index)
         if isinstance(record, records.Tombstone):
-            del self.current[index]
+            self.current.pop(index, None)  # a retried deletion writes another tombstone
         elif isinstance(record, records.Update):
             self.current[index].stored_update(record.start_offset, record.batches)
         elif history is None or history.state_epoch < record.state.state_epoch:

@@ -1,7 +1,7 @@
 """Members of the share group. They accept, release, reject, renew, stall, leave and die.
 
 A worker has one session at a time. It picks the leader of a random partition, and fetches all
-partitions of that broker. It learns of a new leader only after an error, as real clients do.
+partitions of that broker. It often learns of a new leader only after an error.
 """
 
 from __future__ import annotations
@@ -70,6 +70,8 @@ class Worker:
                 if chance.random() < 0.5:
                     await self._disconnect()
                 await client.pause()
+                await client.refresh()
+            elif chance.random() < 0.5:
                 await client.refresh()
 
     async def _session(self) -> bool:
