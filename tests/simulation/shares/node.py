@@ -12,7 +12,6 @@ from broker.security.session import Session
 from broker.share_state.client import ShareStateClient
 from broker.share_state.seams import ShareKey, ShareState
 from broker.share_state.settings import ShareStateSettings
-from broker.share_state.share_coordinator import ShareCoordinator
 from broker.shares.dead_letters.settings import DeadLetterSettings
 from broker.shares.dead_letters.writer import DeadLetterWriter
 from broker.shares.opening import Shares
@@ -22,6 +21,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
 from tests.simulation.broker_node import BrokerNode
 from tests.simulation.network import Unreachable
+from tests.simulation.shares.oracle import ObservedCoordinator
 
 if TYPE_CHECKING:
     from tests.simulation.shares.world import ShareWorld
@@ -74,7 +74,8 @@ class ShareNode(BrokerNode):
             updates_per_snapshot=group.updates_per_snapshot,
             write_timeout_ms=700,
         )
-        self.coordinator = ShareCoordinator(replicas, cache, client, stored, clock)
+        self.coordinator = ObservedCoordinator(replicas, cache, client, stored, clock)
+        self.coordinator.oracle = world.shares
         states = _States(self.broker_id, self.coordinator, Calls(world, "share state"), clock)
         states.world = world
         self._letters = DeadLetterWriter(

@@ -7,7 +7,9 @@ from collections.abc import Hashable, Sequence
 from typing import Any
 
 from broker.share_state import records
+from broker.share_state.operations import Kind, Operation, Outcome
 from broker.share_state.seams import ShareKey
+from broker.share_state.share_coordinator import ShareCoordinator
 from broker.shares.acknowledgements import Acknowledgement
 from broker.shares.partition import Delivery, SharePartition
 from broker.shares.sessions import Member
@@ -45,6 +47,14 @@ class ShareOracle:
             f"{TOPIC}-{key.index}: a leader has the state, but its fence is not stored"
         )
         return self._histories[key.index][-1]
+
+    def is_fenced(self, operation: Operation) -> bool:
+        """Whether the operation is a write with lower epochs than those that are stored."""
+        history = self.current.get(operation.key.index)
+        if history is None or operation.kind is not Kind.WRITE:
+            return False
+        stored = history.state_epoch, history.readers[-1]
+        return (operation.state_epoch, operation.leader_epoch) < stored
 
     def _committed(self, key: Key, batch: bytes) -> None:
         name = self.ledger.partitions[key].name
@@ -95,6 +105,22 @@ class ShareOracle:
             GROUP_ID.encode(),
         ):
             self.ledger.fail(f"{where} has a wrong dead letter: {letter}")
+
+
+class ObservedCoordinator(ShareCoordinator):
+    """The product's share coordinator. It must refuse every fenced write, also a harmless one."""
+
+    oracle: ShareOracle
+
+    async def execute(self, index: int, operations: Sequence[Operation]) -> list[Outcome]:
+        fenced = [self.oracle.is_fenced(operation) for operation in operations]
+        outcomes = await super().execute(index, operations)
+        for write, is_fenced, error in zip(operations, fenced, outcomes, strict=True):
+            if is_fenced and error is None:
+                self.oracle.ledger.fail(
+                    f"{TOPIC}-{write.key.index}: a fenced write succeeds\n{write}"
+                )
+        return outcomes
 
 
 class ObservedPartition(SharePartition):
