@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from tests.simulation.shares.world import ShareWorld
 
 _CALL_S = 1.0
+_ECHO_S_MAX = 3.0
 _VERSION = 2
 
 
@@ -39,6 +40,8 @@ class Calls:
 
     async def call(self, broker_id: int, request: bytes) -> bytes:
         world = self._world
+        if world.troubled and world.chance.random() < world.group.echo_share:
+            world.admin.process.spawn(self._echo(broker_id, (world.barrier, request)))
         try:
             response = await world.network.call(
                 f"b{broker_id}", self._kind, (world.barrier, request), _CALL_S
@@ -49,6 +52,12 @@ class Calls:
         if isinstance(response, ErrorCode):
             raise ProtocolError(response)
         return bytes(response)
+
+    async def _echo(self, broker_id: int, message: tuple[int, bytes]) -> None:
+        world = self._world
+        world.faults[f"{self._kind}: late copy"] += 1
+        await asyncio.sleep(world.chance.random() * _ECHO_S_MAX)
+        await world.admin.call(f"b{broker_id}", self._kind, message, _CALL_S)
 
 
 class _States(ShareStateClient):

@@ -35,12 +35,8 @@ def _under(*faults: str, **group: Any) -> Settings:
 _CALM = replace(_under("clock jump", record_locks=6), fault_pause_s=0.02)
 _CRASHES = _under("crash", delivery_count_limit=5, prune_interval_ms=300, updates_per_snapshot=500)
 _SLOW = _under("slow link", "calls lost")
-_LATE = _under("calls repeated", "crash", updates_per_snapshot=0)
+_LATE = _under("calls repeated", "crash", updates_per_snapshot=0, echo_share=1.0)
 _CUTS = _under("cut between two", "pause of a broker", "slow link", workers=6)
-_UNAWARE = replace(
-    _under("slow link", workers=8), slow_links="to controllers", slow_s=(4.0,), fault_pause_s=1.0
-)
-"""Leaders learn late that they are replaced, and still reach their share coordinator."""
 _RESETS = _under("calls repeated", reset_pause_s=0.4)
 
 _ONE_LOCK = "21: no record is acquired by two members at once"
@@ -82,7 +78,7 @@ SHARE_PLANTED = (
     _planted("last write wins", _STAYS, patches.last_write_wins, _LATE),
     _planted("pruned without snapshots", _STAYS, patches.pruned_without_snapshots, _CRASHES, 20),
     _planted("old leader reads", _FENCED, patches.old_leader_reads, _LATE, 40),
-    _planted("old leader writes", _FENCED, patches.old_leader_writes, _UNAWARE, 40),
+    _planted("old leader writes", _FENCED, patches.old_leader_writes, _LATE),
     _planted("old state epoch writes", _FENCED, patches.old_state_epoch_writes, _RESETS, 40),
     _planted("unread state written", _FENCED, patches.unread_state_written, _RESETS),
     _planted(

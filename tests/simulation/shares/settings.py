@@ -24,6 +24,8 @@ class GroupSettings:
     prune_interval_ms: int = 2_000
     reset_pause_s: float | None = None
     """The mean time between two resets or deletions of the group's offsets. None: never."""
+    echo_share: float = 0.0
+    """The share of calls between brokers that arrive again later, even if their sender is dead."""
 
 
 def draw_group(chance: random.Random) -> GroupSettings:
@@ -37,4 +39,5 @@ def draw_group(chance: random.Random) -> GroupSettings:
         updates_per_snapshot=chance.choice((0, 5, 500)),
         prune_interval_ms=chance.choice((700, 2_000, 300_000)),
         reset_pause_s=chance.choice((None, 5.0)),
+        echo_share=chance.choice((0.0, 0.1)),
     )
