@@ -257,12 +257,12 @@ def _until_interrupted() -> Iterator[list[int]]:
 def _line(record: ConsumerRecord, *, with_key: bool, as_json: bool, **more: int) -> bytes:
     """`more` has further fields for JSON."""
     if as_json:
-        return json.dumps(_json(record) | more, ensure_ascii=False).encode() + b"\n"
+        return json.dumps(record_json(record) | more, ensure_ascii=False).encode() + b"\n"
     value = (record.value or b"") + b"\n"
     return (record.key or b"") + b"\t" + value if with_key else value
 
 
-def _json(record: ConsumerRecord) -> dict[str, Any]:
+def record_json(record: ConsumerRecord) -> dict[str, Any]:
     shown: dict[str, Any] = {
         "topic": record.topic,
         "partition": record.partition,

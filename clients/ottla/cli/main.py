@@ -25,7 +25,7 @@ FAILED = 1
 USAGE = 2
 
 _PANELS = {
-    **dict.fromkeys(("topic", "group", "txn", "produce", "consume"), "Topics and records"),
+    **dict.fromkeys(("topic", "group", "txn", "produce", "consume", "dlt"), "Topics and records"),
     **dict.fromkeys(("config", "quota", "user", "acl", "broker"), "Cluster administration"),
     **dict.fromkeys(("reassign", "leader", "quorum", "upgrade", "certs"), "Cluster administration"),
 }

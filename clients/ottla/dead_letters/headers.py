@@ -38,6 +38,9 @@ ORIGINAL_TIMESTAMP = PREFIX + "original-timestamp"
 ORIGINAL_TIMESTAMP_TYPE = PREFIX + "original-timestamp-type"
 ORIGINAL_GROUP = PREFIX + "original-consumer-group"
 
+# Spring does not know this header. It marks a letter that lacks a part of a large record.
+OMITTED = "ottla_dlt-omitted"
+
 # Indexed by the type that confluent-kafka's `Message.timestamp()` returns.
 TIMESTAMP_TYPES: tuple[TimestampType, ...] = ("NoTimestampType", "CreateTime", "LogAppendTime")
 

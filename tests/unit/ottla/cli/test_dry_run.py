@@ -27,6 +27,7 @@ CHANGING = {
     "certs create": ("--client", "alice"),
     "certs renew": (),
     "txn abort": ("--topic", "t", "--partition", "0", "--start-offset", "0"),
+    "dlt retry": ("t.dlt",),
 }
 
 

@@ -1,0 +1,110 @@
+"""Reads from the headers of a dead letter which record failed, and why. Pure logic.
+
+    kafka_dlt-*        Spring's DeadLetterPublishingRecoverer and ottla.app; see headers.py
+    kafka_original-*   Spring's @RetryableTopic: the same values under other names
+    __dlq.errors.*     share groups (KIP-1191); numbers are decimal text
+
+Any producer can write these headers. A missing or damaged value is None, never an exception.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from ottla.dead_letters import headers as names
+from ottla.dead_letters.headers import Header
+
+_SHARE = "__dlq.errors."
+_RETRYABLE = ("kafka_original-", "kafka_exception-", "kafka_key-exception-", "retry_topic-")
+_LISTENER_WRAPPER = "org.springframework.kafka.listener.ListenerExecutionFailedException"
+_DIGITS_MAX = 18  # fits an int64
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """Topic, partition, offset, timestamp and headers are those of the original record."""
+
+    topic: str | None = None
+    partition: int | None = None
+    offset: int | None = None
+    timestamp_ms: int | None = None
+    headers: tuple[Header, ...] = ()
+    group: str | None = None
+    exception: str | None = None
+    message: str | None = None
+    stacktrace: str | None = None
+    is_share_group: bool = False
+    has_whole_record: bool = True
+
+
+def read_failure(headers: Sequence[Header]) -> Failure:
+    """Return the latest failure that the headers of a letter describe."""
+    last = dict(headers)
+    if names.ORIGINAL_TOPIC in last:
+        return _spring(names.PREFIX, last, last, _before_latest_failure(headers))
+    if "kafka_original-topic" in last:
+        # The record has passed through retry topics. Only the first origin is the listener's topic.
+        own = tuple(one for one in headers if not one[0].startswith((names.PREFIX, *_RETRYABLE)))
+        return _spring("kafka_", dict(reversed(headers)), last, own)
+    if _SHARE + "topic" in last:
+        return Failure(
+            topic=_text(last[_SHARE + "topic"]),
+            partition=_decimal(last.get(_SHARE + "partition")),
+            offset=_decimal(last.get(_SHARE + "offset")),
+            group=_text(last.get(_SHARE + "group")),
+            message=_text(last.get(_SHARE + "message")),
+            is_share_group=True,
+            has_whole_record=False,
+        )
+    return _spring(names.PREFIX, last, last, tuple(headers))
+
+
+def _spring(
+    prefix: str,
+    origin: dict[str, bytes | None],
+    last: dict[str, bytes | None],
+    own: tuple[Header, ...],
+) -> Failure:
+    def about_exception(name: str) -> str | None:
+        of_key = last.get(f"{prefix}key-exception-{name}")
+        return _text(last.get(f"{prefix}exception-{name}", of_key))
+
+    exception = about_exception("fqcn")
+    if exception == _LISTENER_WRAPPER:
+        exception = about_exception("cause-fqcn") or exception
+    return Failure(
+        topic=_text(origin.get(prefix + "original-topic")),
+        partition=_big_endian(origin.get(prefix + "original-partition"), 4),
+        offset=_big_endian(origin.get(prefix + "original-offset"), 8),
+        timestamp_ms=_big_endian(origin.get(prefix + "original-timestamp"), 8),
+        headers=own,
+        group=_text(origin.get(names.ORIGINAL_GROUP)),
+        exception=exception,
+        message=about_exception("message"),
+        stacktrace=about_exception("stacktrace"),
+        has_whole_record=names.OMITTED not in last,
+    )
+
+
+def _before_latest_failure(headers: Sequence[Header]) -> tuple[Header, ...]:
+    """A record that is itself a dead letter keeps its own origin."""
+    added = {name: index for index, (name, _) in enumerate(headers)}
+    return tuple(
+        (name, value)
+        for index, (name, value) in enumerate(headers)
+        if not (name.startswith((names.PREFIX, "ottla_dlt-")) and added[name] == index)
+    )
+
+
+def _text(value: bytes | None) -> str | None:
+    return None if value is None else value.decode(errors="backslashreplace")
+
+
+def _big_endian(value: bytes | None, size_bytes: int) -> int | None:
+    if value is None or len(value) != size_bytes:
+        return None
+    number = int.from_bytes(value, "big", signed=True)
+    return number if number >= 0 else None
+
+
+def _decimal(value: bytes | None) -> int | None:
+    return int(value) if value and value.isdigit() and len(value) <= _DIGITS_MAX else None

@@ -1,0 +1,94 @@
+"""Reads fixed ranges of committed records, so that a command ends while new letters arrive."""
+
+from collections.abc import Iterator
+
+from ottla.client.cluster import Cluster
+from ottla.client.context import ClientContext
+from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.errors import DeadlineError
+from ottla.client.fetcher import ConsumerRecord, Fetcher
+from ottla.client.groups import read_committed_offsets
+from ottla.client.leaders import TopicPartition, partition_subject
+from ottla.client.model import IsolationLevel, OffsetSpec
+from ottla.client.offsets import list_offsets
+from ottla.client.options import ClientOptions
+from ottla.core.errors import OttlaError
+from ottla.dead_letters.names import retry_group
+
+_COMMITTED = IsolationLevel.READ_COMMITTED
+_RECORDS_MAX = 100
+_FETCH_BYTES = 128 * 1024  # small, because a lookup needs one record; a larger batch still arrives
+_WAIT_MS = 20  # a range that ends with a transaction marker costs this wait
+
+
+class Reader(ClientContext):
+    """A context manager. It reads one range at a time."""
+
+    def __init__(self, bootstrap: str, options: ClientOptions) -> None:
+        self._cluster = Cluster(bootstrap, options)
+        # A fetch can stay in flight after its range has ended, so fetches have own connections.
+        self._fetching = Cluster(bootstrap, options)
+        self._fetcher = Fetcher(
+            self._fetching,
+            reset=OffsetSpec.EARLIEST,
+            isolation=_COMMITTED,
+            partition_bytes=_FETCH_BYTES,
+        )
+
+    def _finish(self, *, has_failed: bool) -> None:
+        self._fetching.close()
+        self._cluster.close()
+
+    def partitions(self, topic: str) -> list[TopicPartition]:
+        """ProtocolError: the topic does not exist. This never creates it."""
+        return [(topic, one.index) for one in self._cluster.topic(topic, wait_ms=0).partitions]
+
+    def ranges(self, topic: str, partition: int | None = None) -> dict[TopicPartition, range]:
+        """From log start offset to last stable offset, for one partition or for all."""
+        keys = self.partitions(topic)
+        if partition is not None:
+            if partition >= len(keys):
+                raise OttlaError(f"topic '{topic}' has partitions 0–{len(keys) - 1}")
+            keys = [(topic, partition)]
+        starts, ends = (
+            list_offsets(self._cluster, dict.fromkeys(keys, spec), _COMMITTED)
+            for spec in (OffsetSpec.EARLIEST, OffsetSpec.LATEST)
+        )
+        return {key: range(starts[key].offset or 0, ends[key].offset or 0) for key in keys}
+
+    def retried(self, topic: str, *, require_stable: bool = False) -> dict[TopicPartition, int]:
+        """The offsets below which letters are retried or skipped. Other partitions are absent."""
+        keys = self.partitions(topic)
+        link = GroupCoordinatorLink(self._cluster, retry_group(topic))
+        try:
+            return self._cluster.retry(
+                f"reading the offsets of {link.subject}",
+                lambda: read_committed_offsets(link, keys, require_stable=require_stable),
+            )
+        finally:
+            link.forget()
+
+    def read(self, key: TopicPartition, offsets: range) -> Iterator[ConsumerRecord]:
+        """Yield the records in a part of a result of `ranges`. DeadlineError: no progress."""
+        if not offsets:
+            return
+        self._fetching.topic(key[0], wait_ms=0)
+        self._fetcher.assign({key: offsets.start})
+        position, progress_ms = offsets.start, self._cluster.now_ms()
+        while position < offsets.stop:
+            for record in self._fetcher.poll(min(_RECORDS_MAX, len(offsets)), _WAIT_MS):
+                if position <= record.offset < offsets.stop:
+                    yield record
+            reached = self._fetcher.positions().get(key, position)
+            if reached > position:
+                position, progress_ms = reached, self._cluster.now_ms()
+            elif self._cluster.now_ms() - progress_ms > self._cluster.options.timeout_ms:
+                raise DeadlineError(
+                    f"{partition_subject(*key)} returns no records at offset {position}; "
+                    "run the command again"
+                )
+
+
+def starting_at(offsets: range, offset: int) -> range:
+    """The part of `offsets` from `offset` on, inclusive."""
+    return range(max(offsets.start, offset), offsets.stop)
