@@ -1,0 +1,37 @@
+"""Listeners and a template for Kafka applications, on any Kafka cluster::
+
+    app = App("billing")
+
+    @app.listener("orders", to="invoices", workers=8, retry=[1, 10, 60])
+    async def bill(order: Order) -> Invoice:
+        return Invoice(order=order.id)
+
+    await app.send("orders", Order(id=1), key="alice")
+
+This package needs the extra ``ottla[app]``.
+"""
+
+try:
+    from ottla.app.application import App
+except ModuleNotFoundError as error:
+    if error.name not in ("confluent_kafka", "msgspec"):
+        raise
+    raise ModuleNotFoundError(
+        f"ottla.app needs {error.name}; install it with: pip install 'ottla[app]'", name=error.name
+    ) from None
+
+from ottla.app.codecs import Avro, JsonSchema, Protobuf
+from ottla.app.errors import Reject, SendError
+from ottla.app.records import Answer, Record, Sent
+
+__all__ = [
+    "Answer",
+    "App",
+    "Avro",
+    "JsonSchema",
+    "Protobuf",
+    "Record",
+    "Reject",
+    "SendError",
+    "Sent",
+]

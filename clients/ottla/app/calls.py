@@ -1,0 +1,243 @@
+"""Calls a handler: decodes records, passes them, and encodes the answers. Nothing is sent here."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from time import monotonic
+from typing import Any, Final, TypeAlias
+
+from confluent_kafka import Message
+
+from ottla.app.codecs import SchemaPending, UndecodableError, codec_for
+from ottla.app.listener import Listener
+from ottla.app.records import Answer, HeaderList, Record, header_list, key_bytes
+from ottla.app.runner import Services
+from ottla.core.errors import ConfigError
+
+Source: TypeAlias = "Message | list[Message]"
+Output: TypeAlias = tuple[Source, str, bytes | None, bytes | None, HeaderList | None, int]
+"""Source, topic, value, key, headers, partition. A plain tuple, since each answer needs one."""
+
+ANY_PARTITION: Final = -1
+RUN_SECONDS: Final = 0.004
+"""How long a handler that never suspends may occupy the loop."""
+
+
+class Work:
+    """Records for one worker, and what became of them. The calls end at the first error."""
+
+    def __init__(self, records: list[Message], attempt: int) -> None:
+        self.todo = iter(records)
+        self.attempt = attempt
+        self.outputs: list[Output] = []
+        """Of the calls that succeeded."""
+        self.error: BaseException | None = None
+        """Of the last call."""
+        self.started_at = monotonic()
+        self.seconds = 0.0
+        self.settled = 0
+        """How many records were reported as finished before the end."""
+        self.is_revoked = False
+        """Ends a wait for the schema registry, with SchemaPending as the error."""
+
+    def withdraw(self) -> int:
+        """Remove the records that are not started, and count them. Atomic under the GIL."""
+        return len(list(self.todo))
+
+    def take_outputs_before(self, last: Message) -> list[Output]:
+        """Remove the outputs of the records before `last`, while a thread may add its outputs."""
+        taken = [output for output in self.outputs[:] if output[0] is not last]
+        del self.outputs[: len(taken)]
+        return taken
+
+
+@dataclass(slots=True)
+class Stage:
+    """Keeps what a handler with `exactly_once` sends, until its call has succeeded."""
+
+    listener: Listener
+    source: Source | None = None
+    """None: the work has ended. A task that outlives it cannot send."""
+    outputs: list[Output] = field(default_factory=list)
+
+
+current_stage: ContextVar[Stage | None] = ContextVar("ottla_stage", default=None)
+
+
+class Caller:
+    """Serves all workers of a listener. ConfigError: an annotation is not supported."""
+
+    def __init__(self, listener: Listener, services: Services) -> None:
+        annotation, self._wants_record = listener.parameter()
+        answer = listener.answer()
+        try:
+            reading = codec_for(annotation, services.registry)
+            writing = codec_for(answer, services.registry)
+        except ConfigError as error:
+            raise ConfigError(f"listener {listener.name}: {error}") from None
+        self._decode, self._encode = reading.decode, writing.encode
+        self._listener = listener
+        self._tracer = services.tracer
+        self._is_async = listener.is_async
+
+    def call_blocking(self, work: Work) -> None:
+        """Do the work with a plain function. For such a handler no coroutine here suspends."""
+        with suppress(StopIteration):
+            self.call_async(work).send(None)
+
+    async def call_async(self, work: Work) -> None:
+        """Do the work. With an async handler, records that miss the time slice stay in `todo`."""
+        began_at = monotonic()
+        ends_at = began_at + (2 * RUN_SECONDS if self._is_async else float("inf"))
+        stage = Stage(self._listener)
+        if self._listener.exactly_once:
+            current_stage.set(stage)
+        try:
+            if self._listener.batch is not None:
+                await self._call(work, stage, list(work.todo))
+            elif self._tracer is None:
+                await self._call_each(work, stage, ends_at)
+            else:
+                for message in work.todo:
+                    await self._call(work, stage, message)
+                    if monotonic() > ends_at:
+                        break
+        except (KeyboardInterrupt, GeneratorExit):
+            raise
+        except BaseException as error:  # also a CancelledError of a task that the handler awaited
+            work.error = error
+        finally:
+            stage.source = None
+        work.seconds = monotonic() - began_at
+        if self._is_async and (task := asyncio.current_task()) and task.cancelling():
+            raise asyncio.CancelledError
+
+    async def _call_each(self, work: Work, stage: Stage, ends_at: float) -> None:
+        """The fast path: `_call` for each record, with the usual case written out."""
+        function, to, is_async = self._listener.function, self._listener.to, self._is_async
+        decode, encode, wants_record = self._decode, self._encode, self._wants_record
+        outputs, staged = work.outputs, stage.outputs
+        for message in work.todo:
+            try:
+                value = decode(message.value())
+            except SchemaPending:
+                value = await self._with_schema(work, decode, message.value())
+            if wants_record:
+                value = _record(message, value, work.attempt)
+            stage.source = message
+            result = await function(value) if is_async else function(value)
+            if result is None:
+                pass
+            elif to is None or staged or type(result) is Answer:
+                staged += await self._with_schema(work, self._answers, message, result)
+            else:
+                try:
+                    data = encode(result, to)
+                except SchemaPending:
+                    data = await self._with_schema(work, encode, result, to)
+                outputs.append((message, to, data, message.key(), None, ANY_PARTITION))
+            if staged:
+                outputs += staged
+                staged.clear()
+            if is_async and monotonic() > ends_at:
+                return
+
+    async def _call(self, work: Work, stage: Stage, source: Source) -> None:
+        listener, tracer = self._listener, self._tracer
+        messages = source if isinstance(source, list) else [source]
+        with nullcontext() if tracer is None else tracer.handling(listener, messages, work.attempt):
+            values = await self._with_schema(work, self._values, messages, work.attempt)
+            stage.source = source
+            result = listener.function(values if source is messages else values[0])
+            if self._is_async:
+                result = await result
+            if result is not None:
+                stage.outputs += await self._with_schema(work, self._answers, source, result)
+        work.outputs += stage.outputs
+        stage.outputs.clear()
+
+    async def _with_schema(self, work: Work, function: Callable[..., Any], *arguments: Any) -> Any:
+        while True:
+            try:
+                return function(*arguments)
+            except SchemaPending as pending:
+                if work.is_revoked:
+                    raise
+                if self._is_async:
+                    await pending.wait()
+                else:
+                    pending.wait_sync()
+
+    def _values(self, messages: list[Message], attempt: int) -> list[Any]:
+        decode = self._decode
+        if self._wants_record:
+            return [_record(message, decode(message.value()), attempt) for message in messages]
+        return [decode(message.value()) for message in messages]
+
+    def _answers(self, source: Source, result: Any) -> list[Output]:
+        if inspect.iscoroutine(result):
+            result.close()
+            raise TypeError("the handler returned a coroutine; use 'async def', and await it")
+        if (to := self._listener.to) is None:
+            return []
+        if not isinstance(source, list):
+            return [self._answer(source, to, result)]
+        if isinstance(result, list | tuple):
+            # Such answers may be in any order, so they belong to the whole batch.
+            if all(type(one) is Answer and one.key is not None for one in result):
+                return [self._answer(source, to, one) for one in result]
+            if len(result) == len(source):
+                pairs = zip(source, result, strict=True)
+                return [self._answer(message, to, one) for message, one in pairs if one is not None]
+        raise TypeError(
+            "a batch handler returns a list with one answer or None for each record, or a list of "
+            "Answer(value, key=…)"
+        )
+
+    def _answer(self, source: Source, to: str, value: Any) -> Output:
+        key = None if isinstance(source, list) else source.key()
+        headers = None
+        if type(value) is Answer:
+            key = key if value.key is None else key_bytes(value.key)
+            value, headers = value.value, header_list(value.headers)
+        data = None if value is None else self._encode(value, to)
+        if self._tracer is None:
+            return source, to, data, key, headers, ANY_PARTITION
+        with self._tracer.sending(to, headers := headers or []):
+            return source, to, data, key, headers, ANY_PARTITION
+
+
+def sources_of(output: Output) -> Sequence[Message]:
+    """The records whose call produced the output."""
+    source = output[0]
+    return source if isinstance(source, list) else [source]
+
+
+def headers_of(message: Any) -> list[tuple[str, bytes | None]]:
+    """The headers of a fetched record. Raises UndecodableError."""
+    try:
+        return message.headers() or []
+    except (UnicodeDecodeError, SystemError):
+        # confluent-kafka keeps the half-built list, and reading that would crash the process.
+        message.set_headers([])
+        raise UndecodableError("the name of a header is not UTF-8") from None
+
+
+def _record(message: Any, value: object, attempt: int) -> Record[object]:
+    key = message.key()
+    timestamp_type, timestamp_ms = message.timestamp()
+    return Record(
+        value,
+        None if key is None else key.decode("utf-8", "surrogateescape"),
+        dict(headers_of(message)),
+        message.topic(),
+        message.partition(),
+        message.offset(),
+        timestamp_ms if timestamp_type else None,
+        attempt,
+    )

@@ -1,0 +1,127 @@
+"""Finds the cluster as the command line does, and derives the settings of librdkafka's clients.
+
+Precedence: the settings on which the guarantees depend, the user's `config`, the defaults here.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections.abc import Mapping
+from typing import Any, Final
+
+from ottla.cli import target
+from ottla.client.cluster_settings import ClusterSettings, from_variables, read_secret
+from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
+from ottla.core.errors import ConfigError
+
+logger = logging.getLogger("ottla.app")
+_library_logger = logging.getLogger("ottla.app.librdkafka")
+# One `config` serves producers and consumers, and each kind warns of the other's settings.
+_library_logger.addFilter(lambda entry: "will be ignored by this" not in entry.getMessage())
+
+_TOKEN_SECONDS: Final = 60
+"""How long a token from a file is used before the file is read again."""
+_COMMON: Final = {
+    "socket.timeout.ms": 10_000,
+    "socket.connection.setup.timeout.ms": 10_000,
+    "socket.nagle.disable": True,
+    "reconnect.backoff.max.ms": 1_000,
+    "topic.metadata.refresh.interval.ms": 5_000,  # finds new topics, and leaves silent leaders
+    "metadata.max.age.ms": 900_000,
+}
+_PRODUCER: Final = {
+    "partitioner": "murmur2_random",  # Java's
+    "message.max.bytes": 64 * 2**20,  # the limit of the topic decides
+}
+_CONSUMER: Final = {
+    "auto.offset.reset": "earliest",
+    "isolation.level": "read_committed",
+    "allow.auto.create.topics": True,  # as in Java: the cluster decides
+    "fetch.queue.backoff.ms": 10,  # the default idles for a second whenever the queue was full
+}
+_CLASSIC_GROUP: Final = {
+    "partition.assignment.strategy": "cooperative-sticky",
+    "session.timeout.ms": 10_000,
+    "heartbeat.interval.ms": 1_000,
+}
+_RESERVED: Final = {
+    "group.id": "the group is the name of the app, or group= of a listener",
+    "enable.auto.commit": "the app commits each offset after its record is finished",
+    "enable.idempotence": "the order of records depends on it",
+    "transactional.id": "use exactly_once=True; the ids begin with the name of the group",
+}
+
+
+class Connection:
+    """The settings for one cluster. Each method returns a new dictionary.
+
+    ConfigError: a file or variable that describes the cluster is wrong, or `config` is.
+    """
+
+    def __init__(self, name: str, bootstrap: str | None, config: Mapping[str, Any]) -> None:
+        for setting in sorted(config.keys() & _RESERVED):
+            raise ConfigError(f"remove '{setting}' from config: {_RESERVED[setting]}")
+        options = target.typed.copy()
+        if chosen := bootstrap or config.get("bootstrap.servers"):
+            options.pop("cluster", None)
+            options["bootstrap"] = chosen
+        local = target.local_settings(target.data_folder())
+        found, _ = target.choose(options, from_variables(os.environ), local, target.named_cluster)
+        self.bootstrap = found.get("bootstrap", target.DEFAULT_BOOTSTRAP)
+        self._settings: dict[str, Any] = {
+            **_COMMON,
+            "client.id": name,
+            "logger": _library_logger,
+            **({} if "security.protocol" in config else _security(found)),
+            **config,
+            "bootstrap.servers": self.bootstrap,
+        }
+
+    def common(self) -> dict[str, Any]:
+        """Address, identity and the user's `config`: enough for an admin client."""
+        return dict(self._settings)
+
+    def producer(self) -> dict[str, Any]:
+        return {**_PRODUCER, **self._settings, "enable.idempotence": True}
+
+    def consumer(self, group: str) -> dict[str, Any]:
+        is_classic = self._settings.get("group.protocol", "classic") == "classic"
+        return {
+            **_CONSUMER,
+            **(_CLASSIC_GROUP if is_classic else {}),
+            **self._settings,
+            "group.id": group,
+            "enable.auto.commit": False,
+            "enable.auto.offset.store": False,
+        }
+
+
+def _security(found: ClusterSettings) -> dict[str, Any]:
+    files = {
+        "ssl.ca.location": found.get("tls_ca"),
+        "ssl.certificate.location": found.get("tls_cert"),
+        "ssl.key.location": found.get("tls_key", found["tls_cert"]) if "tls_cert" in found else "",
+    }
+    settings: dict[str, Any] = {name: file for name, file in files.items() if file}
+    transport = "SSL" if settings or found.get("tls") else "PLAINTEXT"
+    if "user" in found:
+        if "password_file" not in found:
+            raise ConfigError(
+                f"the user '{found['user']}' has no password; name a file that contains it with "
+                "OTTLA_PASSWORD_FILE"
+            )
+        settings["sasl.mechanism"] = found.get("sasl_mechanism", PASSWORD_MECHANISM).upper()
+        settings["sasl.username"] = found["user"]
+        settings["sasl.password"] = read_secret(found["password_file"], logger.warning)
+    elif "token_file" in found:
+        path = found["token_file"]
+        read_secret(path, logger.warning)
+        settings["sasl.mechanism"] = TOKEN_MECHANISM
+        settings["oauth_cb"] = lambda _: (
+            read_secret(path, logger.debug),
+            time.time() + _TOKEN_SECONDS,
+        )
+    prefix = "SASL_" if "sasl.mechanism" in settings else ""
+    return {**settings, "security.protocol": prefix + transport}

@@ -1,0 +1,1 @@
+"""Runs a listener as a member of a consumer group. ../README.md describes how."""

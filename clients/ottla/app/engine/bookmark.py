@@ -1,0 +1,77 @@
+"""Which records of a partition are finished, in the form of a committed offset and its metadata.
+
+Records finish out of order, and an offset can only name the first unfinished one. The metadata
+names the others, so that the next owner of the partition does not repeat finished records::
+
+    ottla1:OFFSET:END:STEPS
+
+OFFSET repeats the committed offset: if a tool moves the offset, the metadata is void. All records
+below END (exclusive) are finished, except the one at OFFSET and those that STEPS reaches from it.
+A step is a number in base 32, whose last digit is from `_LAST` and whose others are from `_MORE`.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Final
+
+STEP_CHARACTERS_MAX: Final = 4_000
+"""With the rest of the text, below Kafka's default `offset.metadata.max.bytes` of 4096."""
+_LAST: Final = "0123456789abcdefghijklmnopqrstuv"
+_MORE: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZwxyz-_"
+_STEP: Final = re.compile(f"([{re.escape(_MORE)}]{{0,12}})([{_LAST}])")
+_TEXT: Final = re.compile(f"ottla1:([0-9]{{1,19}}):([0-9]{{1,19}}):((?:{_STEP.pattern})*)")
+
+
+@dataclass(frozen=True, slots=True)
+class Bookmark:
+    """All records below `end_offset` are finished, except the `unfinished` ones (ascending)."""
+
+    end_offset: int = 0
+    unfinished: tuple[int, ...] = ()
+
+    @property
+    def offset(self) -> int:
+        """The offset to commit."""
+        return self.unfinished[0] if self.unfinished else self.end_offset
+
+    def metadata(self) -> str:
+        """The metadata to commit. Empty if the offset says everything."""
+        if not self.unfinished:
+            return ""
+        steps = "".join(_digits(after - before) for before, after in pairwise(self.unfinished))
+        return f"ottla1:{self.offset}:{self.end_offset}:{steps}"
+
+    @staticmethod
+    def parse(offset: int, metadata: str | None) -> Bookmark:
+        """The bookmark of a commit. Metadata of other programs is ignored."""
+        match = _TEXT.fullmatch(metadata or "")
+        if match is None or int(match[1]) != offset:
+            return Bookmark(offset)
+        unfinished = [offset]
+        for more, last in _STEP.findall(match[3]):
+            step = 0
+            for digit in more:
+                step = 32 * step + _MORE.index(digit)
+            unfinished.append(unfinished[-1] + 32 * step + _LAST.index(last))
+        if unfinished[-1] >= int(match[2]):
+            return Bookmark(offset)
+        return Bookmark(int(match[2]), tuple(unfinished))
+
+
+def fits(records: int, span: int) -> bool:
+    """Whether metadata can name any `records` offsets among `span` consecutive ones.
+
+    A step of size s has at most 1 + log32(s) digits, so steps of equal size are the worst case.
+    """
+    return records * (1 + math.log(max(span / records, 1), 32)) <= STEP_CHARACTERS_MAX
+
+
+def _digits(step: int) -> str:
+    text = _LAST[step % 32]
+    while step := step // 32:
+        text = _MORE[step % 32] + text
+    return text

@@ -1,0 +1,113 @@
+"""Keeps one session of a listener running, and replaces a session that fails."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+import uuid
+from typing import Final
+
+from confluent_kafka import KafkaException
+
+from ottla.app.calls import Caller
+from ottla.app.engine.session import STUCK_SECONDS, Session
+from ottla.app.listener import Listener
+from ottla.app.runner import Services
+from ottla.core.errors import OttlaError
+
+logger = logging.getLogger("ottla.app")
+
+_JOIN_SECONDS: Final = 1.0
+"""How long a start waits for a refusal. A rebalance can take much longer, and is no failure."""
+_BACKOFF_SECONDS_MIN: Final = 0.1
+_BACKOFF_SECONDS_MAX: Final = 10.0
+
+
+class GroupRunner:
+    """The `Runner` of a listener in a consumer group."""
+
+    def __init__(self, listener: Listener, services: Services) -> None:
+        self._listener = listener
+        self._services = services
+        self._caller = Caller(listener, services)
+        # All sessions share the id, so that each one ends the open transaction of the one before.
+        self._transactional_id = f"{listener.group}-{uuid.uuid4().hex}"
+        self._session: Session | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._last_failure: str | None = None
+
+    async def start(self) -> None:
+        session = await self._open()
+        deadline = time.monotonic() + _JOIN_SECONDS
+        while not session.has_joined and time.monotonic() < deadline:
+            await asyncio.wait([session.failure], timeout=0.01)
+            if session.failure.done():
+                error = session.failure.result()
+                raise OttlaError(
+                    f"listener {self._listener.name} (group {self._listener.group!r}) cannot "
+                    f"start: {_reason(error)}"
+                ) from error
+        self._task = asyncio.create_task(self._supervise(session))
+
+    async def stop(self, timeout: float) -> None:
+        task, self._task = self._task, None
+        try:
+            if task is not None:
+                task.cancel()
+                await asyncio.wait([task])
+            if self._session is not None:
+                await self._session.finish(timeout)
+        finally:
+            await self._close()
+
+    def problem(self) -> str | None:
+        if self._task is None or self._task.done():
+            return "it does not run"
+        if self._session is not None and self._session.has_joined:
+            return self._session.problem()
+        return self._last_failure
+
+    async def _open(self) -> Session:
+        session = Session(self._listener, self._services, self._caller, self._transactional_id)
+        self._session = session
+        try:
+            await session.open()
+        except Exception as error:
+            session.on_failure(error)
+        return session
+
+    async def _close(self) -> None:
+        session, self._session = self._session, None
+        if session is not None:
+            await session.close()
+
+    async def _supervise(self, session: Session) -> None:
+        backoff = _BACKOFF_SECONDS_MIN
+        try:
+            while True:
+                opened_at = time.monotonic()
+                self._report(await asyncio.shield(session.failure))
+                if time.monotonic() - opened_at > _BACKOFF_SECONDS_MAX:
+                    backoff = _BACKOFF_SECONDS_MIN
+                await session.finish(STUCK_SECONDS)
+                await self._close()
+                await asyncio.sleep(backoff)
+                backoff = min(2 * backoff, _BACKOFF_SECONDS_MAX)
+                session = await self._open()
+        finally:
+            if self._task is not None:  # the loop ends without `stop`
+                await self._close()
+
+    def _report(self, error: BaseException) -> None:
+        self._last_failure = _reason(error)
+        logger.warning(
+            "listener %s joins its group again, and continues at the committed offsets: %s",
+            self._listener.name,
+            self._last_failure,
+            exc_info=None if isinstance(error, OttlaError | KafkaException) else error,
+        )
+
+
+def _reason(error: BaseException) -> str:
+    return str(error.args[0].str() if isinstance(error, KafkaException) else error)

@@ -1,0 +1,216 @@
+"""The unfinished records of one partition, and which of them may start. No I/O, no clock.
+
+A record is *fresh* (not examined yet), in a *run*, or *parked* behind an earlier record of its key.
+Invariants:
+
+1. At most one run has records of a key, and they are the oldest unfinished ones of that key.
+2. The bookmark can name all records that are not fresh. Otherwise no fresh record is examined.
+
+The fast path: while a run is the only thing in progress, it is a slice of the fresh records, and
+nobody reads its keys. They are locked only when a second run is wanted.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass, field
+from heapq import heappop, heappush
+from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
+
+from ottla.app.engine.bookmark import Bookmark, fits
+
+Partition: TypeAlias = tuple[str, int]
+OrderKey: TypeAlias = bytes | int
+
+_ALWAYS_FITTING: Final = 256
+"""This many offsets fit into a bookmark, however far apart they are."""
+_EXAMINED_MIN: Final = 64
+
+
+class Stored(Protocol):
+    """A record as confluent-kafka returns it. Its length is the size of its value."""
+
+    def offset(self) -> Any: ...
+    def key(self) -> bytes | None: ...
+    def __len__(self) -> int: ...
+
+
+R = TypeVar("R", bound=Stored)
+
+
+@dataclass(slots=True, eq=False)
+class Run(Generic[R]):
+    """Records of one partition, in ascending order, that one worker handles in turn."""
+
+    lane: Lane[R]
+    records: list[R]
+    keys: set[OrderKey] = field(default_factory=set)
+    attempt: int = 1
+
+
+class Lane(Generic[R]):
+    """Continues at `bookmark`. Records must be added in ascending order."""
+
+    def __init__(self, partition: Partition, bookmark: Bookmark) -> None:
+        self.partition = partition
+        self.held_records = 0
+        self.held_bytes = 0
+        self.last_offset: int | None = None
+        """Of the records that were added."""
+        self._end_offset = bookmark.end_offset
+        self._expected = deque(bookmark.unfinished)
+        """What the previous owner left unfinished, and has not arrived yet."""
+        self._open = set(bookmark.unfinished)
+        """The offsets that are expected, parked or in a run with locked keys."""
+        self._fresh: list[R] = []
+        self._lone: Run[R] | None = None
+        self._locked: set[OrderKey] = set()
+        self._parked: dict[OrderKey, deque[R]] = {}
+        self._oldest: list[tuple[int, OrderKey]] = []
+        """A heap with the first parked record of each free key, and outdated entries."""
+        self._run_sizes: dict[int, int] = {}
+        """For each offset of a failed batch, the largest run that may begin with it."""
+
+    @property
+    def fresh_records(self) -> int:
+        return len(self._fresh)
+
+    def bookmark(self) -> Bookmark:
+        end = self._end_offset
+        return Bookmark(end, tuple(sorted(filter(end.__gt__, self._open))))
+
+    def add(self, records: list[R]) -> None:
+        first = records[0].offset()
+        if self.last_offset is None and first < self.bookmark().offset:
+            # The committed offset was out of range: it belongs to an earlier log.
+            self._end_offset = first
+            self._expected.clear()
+            self._open.clear()
+        self.last_offset = records[-1].offset()
+        if self._expected or first < self._end_offset:
+            records = self._without_inherited(records)
+        self._fresh += records
+        self._count(records, 1)
+
+    def take(self, size: int) -> Run[R] | None:
+        """Start a run of up to `size` records, oldest first. None: no record may start."""
+        if not (self._fresh or self._oldest):
+            return None
+        if self._lone is None and not self._open and self._fresh:
+            count = self._room(size)
+            self._lone = Run(self, self._fresh[:count])
+            del self._fresh[:count]
+            return self._lone
+        self._lock_lone()
+        run: Run[R] = Run(self, [])
+        self._take_fresh(run, self._take_parked(run, size))
+        self._locked |= run.keys
+        return run if run.records else None
+
+    def settle(self, run: Run[R], finished: int, kept: int) -> None:
+        """The first `finished` records are finished, `kept` more stay in the run, the rest wait."""
+        done, rest = run.records[:finished], run.records[finished + kept :]
+        run.records = run.records[finished : finished + kept]
+        if done:
+            self._end_offset = max(self._end_offset, done[-1].offset() + 1)
+            self._count(done, -1)
+        if run is self._lone:
+            self._fresh[:0] = rest
+            self._lone = run if kept else None
+            return
+        offsets = [record.offset() for record in done]
+        self._open.difference_update(offsets)
+        if self._run_sizes:
+            for offset in offsets:
+                self._run_sizes.pop(offset, None)
+        for record in reversed(rest):
+            self._parked.setdefault(_order_key(record), deque()).appendleft(record)
+        freed = run.keys.difference(map(_order_key, run.records))
+        run.keys -= freed
+        self._locked -= freed
+        for key in self._parked.keys() & freed:
+            heappush(self._oldest, (self._parked[key][0].offset(), key))
+
+    def split(self, run: Run[R]) -> None:
+        """Let the records of a failed batch start again in runs of half its size."""
+        self._lock_lone()
+        half = (len(run.records) + 1) // 2
+        for record in run.records:
+            self._run_sizes[record.offset()] = half
+        self.settle(run, 0, 0)
+
+    def _without_inherited(self, records: list[R]) -> list[R]:
+        """Skip the records that the previous owner finished, and park its unfinished ones."""
+        for index, record in enumerate(records):
+            offset = record.offset()
+            while self._expected and self._expected[0] < offset:
+                self._open.discard(self._expected.popleft())  # compacted or deleted
+            if offset >= self._end_offset:
+                return records[index:]
+            if self._expected and self._expected[0] == offset:
+                self._expected.popleft()
+                key = _order_key(record)
+                self._parked.setdefault(key, deque()).append(record)
+                heappush(self._oldest, (offset, key))
+                self._count([record], 1)
+        return []
+
+    def _take_parked(self, run: Run[R], size: int) -> int:
+        """Add parked records to the run, and return the size that the run may have."""
+        while self._oldest and len(run.records) < size:
+            offset, key = heappop(self._oldest)
+            parked = self._parked.get(key)
+            if parked is None or key in self._locked or parked[0].offset() != offset:
+                continue
+            if not run.records:
+                size = min(size, self._run_sizes.get(offset, size))
+            run.records.append(parked.popleft())
+            run.keys.add(key)
+            if parked:
+                heappush(self._oldest, (parked[0].offset(), key))
+            else:
+                del self._parked[key]
+        return size
+
+    def _take_fresh(self, run: Run[R], size: int) -> None:
+        while len(run.records) < size and (room := self._room(max(size, _EXAMINED_MIN))):
+            examined = 0
+            for record in self._fresh[:room]:
+                examined += 1
+                self._open.add(record.offset())
+                key = _order_key(record)
+                if key in self._locked:
+                    self._parked.setdefault(key, deque()).append(record)
+                    continue
+                run.records.append(record)
+                run.keys.add(key)
+                if len(run.records) == size:
+                    break
+            del self._fresh[:examined]
+
+    def _room(self, wanted: int) -> int:
+        """How many of `wanted` fresh records the bookmark has room for."""
+        count = min(wanted, len(self._fresh))
+        if not count or len(self._open) + count <= _ALWAYS_FITTING:
+            return count
+        first = min(self._open, default=self._fresh[0].offset())
+        while count and not fits(len(self._open) + count, self._fresh[count - 1].offset() - first):
+            count //= 2
+        return count
+
+    def _lock_lone(self) -> None:
+        if (run := self._lone) is not None:
+            self._lone = None
+            run.keys = set(map(_order_key, run.records))
+            self._locked |= run.keys
+            self._open.update([record.offset() for record in run.records])
+
+    def _count(self, records: list[R], sign: int) -> None:
+        self.held_records += sign * len(records)
+        self.held_bytes += sign * sum(map(len, records))
+
+
+def _order_key(record: Stored) -> OrderKey:
+    """Records without a key have no order among each other."""
+    key = record.key()
+    return record.offset() if key is None else key

@@ -1,0 +1,104 @@
+"""Collects the outputs of finished records on the loop, and passes them to the writer in waves.
+
+A record's outputs enter the outbox in the same step of the loop in which the scheduler learns that
+the record is finished. So the bookmarks of a wave cover exactly the outputs up to that wave.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from operator import itemgetter
+from typing import Final
+
+from confluent_kafka import Message
+
+from ottla.app.calls import Output
+from ottla.app.engine.member import Member
+from ottla.app.engine.scheduler import Scheduler
+from ottla.app.engine.writer import Wave, Writer
+
+COMMIT_SECONDS: Final = 0.2
+WAVE_RECORDS_MAX: Final = 20_000
+WAVE_BYTES_MAX: Final = 8 * 2**20
+AHEAD_SECONDS_MAX: Final = 1.0
+"""How long handlers continue while one wave is being written. A crash repeats their work."""
+
+
+class Outbox:
+    """One wave is being written while the next one fills."""
+
+    def __init__(self, writer: Writer, scheduler: Scheduler[Message]) -> None:
+        self._writer = writer
+        self._scheduler = scheduler
+        self._thread = ThreadPoolExecutor(1, "ottla-writer")
+        self._wave = Wave()
+        self._is_due = asyncio.Event()
+        self._waiters: list[asyncio.Event] = []
+        self._writing_since: float | None = None
+
+    @property
+    def writing_seconds(self) -> float:
+        """The age of the write in progress."""
+        return 0.0 if self._writing_since is None else time.monotonic() - self._writing_since
+
+    @property
+    def has_room(self) -> bool:
+        """Whether a run may start."""
+        return (
+            len(self._wave.answers) + len(self._wave.dead_letters) < WAVE_RECORDS_MAX
+            and self._wave.value_bytes < WAVE_BYTES_MAX
+            and self.writing_seconds < AHEAD_SECONDS_MAX
+        )
+
+    def add_answers(self, outputs: list[Output]) -> None:
+        if outputs:
+            self._wave.answers += outputs
+            self._wave.value_bytes += sum(map(len, filter(None, map(itemgetter(2), outputs))))
+            self._is_due.set()
+
+    def add_dead_letter(self, letter: Output) -> None:
+        _, _, value, _, headers, _ = letter
+        self._wave.dead_letters.append(letter)
+        self._wave.value_bytes += len(value or b"") + sum(len(v or b"") for _, v in headers or ())
+        self._is_due.set()
+
+    async def open(self) -> None:
+        await asyncio.wrap_future(self._thread.submit(self._writer.open))
+
+    async def commit(self) -> None:
+        """Wait until everything that is finished is committed."""
+        self._waiters.append(committed := asyncio.Event())
+        self._is_due.set()
+        await committed.wait()
+
+    async def run(self, member: Member, on_room: Callable[[], None]) -> None:
+        """Write waves until the task is cancelled or the writer fails."""
+        commit_at = 0.0
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(commit_at - time.monotonic()):
+                    await self._is_due.wait()
+            self._is_due.clear()
+            wave, self._wave = self._wave, Wave()
+            waiters, self._waiters = self._waiters, []
+            wave.bookmarks = self._scheduler.take_bookmarks()
+            self._writing_since = time.monotonic()
+            commit = bool(waiters) or self._writing_since >= commit_at
+            on_room()
+            await asyncio.wrap_future(self._thread.submit(self._writer.write, wave, member, commit))
+            self._writing_since = None
+            if commit:
+                commit_at = time.monotonic() + COMMIT_SECONDS
+            for waiter in waiters:
+                waiter.set()
+
+    def close(self) -> asyncio.Future[None]:
+        """Abandon the write in progress, and begin to disconnect."""
+        self._writer.abandoned.set()
+        closed = asyncio.wrap_future(self._thread.submit(self._writer.close))
+        self._thread.shutdown(wait=False)
+        return closed

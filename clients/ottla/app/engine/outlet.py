@@ -1,0 +1,141 @@
+"""A producer that writes lists of records and waits for them, alone or in a transaction.
+
+All methods block, and one thread calls them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable
+from typing import Any, Final
+
+from confluent_kafka import KafkaError, KafkaException, Message, Producer, TopicPartition
+
+from ottla.app.calls import Output
+from ottla.core.errors import OttlaError
+
+TRANSACTION_TIMEOUT_MS: Final = 10_000
+"""How long the transaction of a killed process delays readers. No handler runs inside one."""
+_WAIT_SECONDS: Final = 0.1
+_STEP_SECONDS: Final = 2.0
+
+
+class Abandoned(OttlaError):
+    """The session ended while a write was in progress."""
+
+
+class Undelivered(OttlaError):
+    """Some records were not acknowledged. `outputs` has them, and the others of their keys."""
+
+    def __init__(self, topic: str | None, errors: list[KafkaError], outputs: list[Output]) -> None:
+        super().__init__(f"cannot write to the topic {topic}: {errors[0].str()}")
+        self.codes = {error.code() for error in errors}
+        self.outputs = outputs
+
+
+class Outlet:
+    """Each wait ends with Abandoned once `abandoned` is set."""
+
+    def __init__(
+        self, settings: dict[str, Any], abandoned: threading.Event, transactional_id: str | None
+    ) -> None:
+        settings = {**settings, "delivery.report.only.error": True}
+        # A record that expires lets later ones of its key overtake it.
+        for name in ("message.timeout.ms", "delivery.timeout.ms"):
+            settings.pop(name, None)
+        if transactional_id is None:
+            settings["message.timeout.ms"] = 0
+        else:
+            settings["transactional.id"] = transactional_id
+            timeout_ms = int(settings.setdefault("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS))
+            settings["socket.timeout.ms"] = min(int(settings["socket.timeout.ms"]), timeout_ms)
+        failures: list[tuple[KafkaError, Message]] = []
+        settings["on_delivery"] = lambda error, message: failures.append((error, message))
+        self._failures = failures
+        self._producer = Producer(settings)
+        self._abandoned = abandoned
+
+    def write(self, outputs: list[Output]) -> None:
+        """Return when all records are acknowledged. Raises Undelivered."""
+        self._failures.clear()
+        try:
+            self._queue(outputs)
+        finally:
+            self._flush()
+        if self._failures:
+            failed = {(one.topic(), one.key() or one.value() or b"") for _, one in self._failures}
+            raise Undelivered(
+                self._failures[0][1].topic(),
+                [error for error, _ in self._failures],
+                [one for one in outputs if (one[1], one[3] or one[2] or b"") in failed] or outputs,
+            )
+
+    def init_transactions(self, seconds_max: float) -> None:
+        """Fence earlier producers with this id. After a time-out it may be called again."""
+        self._repeat(self._producer.init_transactions, seconds_max)
+
+    def begin(self) -> None:
+        self._producer.begin_transaction()
+
+    def commit(self, offsets: list[TopicPartition], group_metadata: object) -> None:
+        self._repeat(
+            lambda _: self._producer.send_offsets_to_transaction(
+                offsets, group_metadata, TRANSACTION_TIMEOUT_MS / 1000
+            )
+        )
+        self._repeat(self._producer.commit_transaction)
+
+    def abort(self) -> None:
+        self._repeat(self._producer.abort_transaction)
+
+    def serve_callbacks(self) -> None:
+        """Pass on the producer's log, and refresh its token."""
+        self._producer.poll(0)
+
+    def close(self) -> None:
+        """Discard the records that are not sent."""
+        with contextlib.suppress(Exception):  # repeats a fatal error
+            self._producer.purge()
+            self._producer.poll(0)
+        del self._producer  # disconnects here, and not in a thread that collects garbage
+
+    def _queue(self, outputs: list[Output]) -> None:
+        produce = self._producer.produce
+        for _, topic, value, key, headers, partition in outputs:
+            while True:
+                try:
+                    if headers:
+                        produce(topic, value, key, partition, headers=headers)
+                    else:
+                        produce(topic, value, key, partition)
+                    break
+                except BufferError:
+                    self._flush()
+                    self._check()
+                except KafkaException as error:
+                    if error.args[0].code() == KafkaError._FATAL:
+                        raise
+                    self._flush()
+                    errors = [*(one for one, _ in self._failures), error.args[0]]
+                    raise Undelivered(topic, errors, outputs) from None
+
+    def _flush(self) -> None:
+        while self._producer.flush(_WAIT_SECONDS):
+            self._check()
+
+    def _repeat(self, step: Callable[[float], None], seconds_max: float = 60.0) -> None:
+        deadline = time.monotonic() + seconds_max
+        while True:
+            try:
+                return step(_STEP_SECONDS)
+            except KafkaException as error:
+                if not error.args[0].retriable() or time.monotonic() > deadline:
+                    raise
+            self._producer.poll(_WAIT_SECONDS)
+            self._check()
+
+    def _check(self) -> None:
+        if self._abandoned.is_set():
+            raise Abandoned("the listener stopped before the cluster responded")

@@ -1,0 +1,125 @@
+"""Decides which records run next, when to fetch, and what may be committed. No I/O, no clock."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Collection
+from heapq import heapify, heappop, heappush
+from itertools import count
+from typing import Final, Generic
+
+from ottla.app.engine.bookmark import Bookmark
+from ottla.app.engine.lane import Lane, Partition, R, Run
+from ottla.core.errors import OttlaError
+
+# A fetch starts only below these limits, so one fetch can exceed them. Bytes are those of values.
+AHEAD_RECORDS_MAX: Final = 4_000
+AHEAD_BYTES_MAX: Final = 32 * 2**20
+BLOCKED_PARTITION_BYTES_MAX: Final = 16 * 2**20
+HELD_RECORDS_MAX: Final = 200_000
+HELD_BYTES_MAX: Final = 256 * 2**20
+
+
+class Scheduler(Generic[R]):
+    """The partitions of one listener. They take turns, and retries that are due come first."""
+
+    def __init__(self) -> None:
+        self._lanes: dict[Partition, Lane[R]] = {}
+        self._turns: OrderedDict[Lane[R], None] = OrderedDict()
+        """The lanes that may have a record to start."""
+        self._changed: set[Lane[R]] = set()
+        self._paused: set[Partition] = set()
+        self._retries: list[tuple[float, int, Run[R]]] = []
+        self._sequence = count()
+
+    @property
+    def partitions(self) -> list[Partition]:
+        return list(self._lanes)
+
+    def assign(self, partition: Partition, bookmark: Bookmark) -> None:
+        self._lanes[partition] = Lane(partition, bookmark)
+
+    def revoke(self, partitions: Collection[Partition]) -> None:
+        """Start nothing more in these partitions. Their runs in progress can still be settled."""
+        for partition in partitions:
+            if (lane := self._lanes.pop(partition, None)) is not None:
+                self._turns.pop(lane, None)
+                self._paused.discard(partition)
+        self._retries = [retry for retry in self._retries if self.owns(retry[2])]
+        heapify(self._retries)
+
+    def owns(self, run: Run[R]) -> bool:
+        """Whether the partition of the run is still assigned."""
+        return self._lanes.get(run.lane.partition) is run.lane
+
+    def add(self, partition: Partition, records: list[R]) -> None:
+        """Accept fetched records. OttlaError: the offsets of the partition went backwards."""
+        if (lane := self._lanes.get(partition)) is None:
+            return
+        first, last = records[0].offset(), records[-1].offset()
+        is_repeated = lane.last_offset is not None and first <= lane.last_offset
+        if is_repeated or last - first < len(records) - 1:
+            raise OttlaError(
+                f"the offsets of topic {partition[0]}, partition {partition[1]} went backwards: "
+                "the topic was truncated or created again"
+            )
+        lane.add(records)
+        self._turns[lane] = None
+
+    def take(self, size: int, now_ms: float) -> Run[R] | None:
+        """Start a run of up to `size` records. None: no record may start."""
+        if self._retries and self._retries[0][0] <= now_ms:
+            return heappop(self._retries)[2]
+        while self._turns:
+            lane, _ = self._turns.popitem(last=False)
+            if (run := lane.take(size)) is not None:
+                self._turns[lane] = None
+                return run
+        return None
+
+    def settle(self, run: Run[R], finished: int, kept: int = 0) -> None:
+        """The first `finished` records are finished, `kept` more stay in the run, the rest wait."""
+        run.lane.settle(run, finished, kept)
+        if finished:
+            self._changed.add(run.lane)
+        if self.owns(run):
+            self._turns[run.lane] = None
+
+    def retry(self, run: Run[R], due_ms: float) -> None:
+        """Start a run again at `due_ms`. Its keys stay locked."""
+        if self.owns(run):
+            run.attempt += 1
+            heappush(self._retries, (due_ms, next(self._sequence), run))
+
+    def split(self, run: Run[R]) -> None:
+        """Let a failed batch start again in halves. This does not count as an attempt."""
+        if self.owns(run):
+            run.lane.split(run)
+            self._turns[run.lane] = None
+
+    def take_bookmarks(self) -> dict[Partition, Bookmark]:
+        """The bookmarks that changed since the last call."""
+        changed, self._changed = self._changed, set()
+        return {lane.partition: lane.bookmark() for lane in changed}
+
+    def plan_fetch(self) -> frozenset[Partition] | None:
+        """The partitions to leave out of the next fetch. None: there is no room for a fetch."""
+        ahead_records = ahead_bytes = held_records = held_bytes = 0
+        for partition, lane in self._lanes.items():
+            held_records += lane.held_records
+            held_bytes += lane.held_bytes
+            is_blocked = lane not in self._turns
+            if not lane.fresh_records and lane.held_bytes < BLOCKED_PARTITION_BYTES_MAX:
+                self._paused.discard(partition)
+            elif is_blocked:
+                self._paused.add(partition)
+            if not is_blocked and partition not in self._paused:
+                ahead_records += lane.fresh_records
+                ahead_bytes += lane.held_bytes
+        has_room = (
+            ahead_records < AHEAD_RECORDS_MAX
+            and ahead_bytes < AHEAD_BYTES_MAX
+            and held_records < HELD_RECORDS_MAX
+            and held_bytes < HELD_BYTES_MAX
+        )
+        return frozenset(self._paused) if has_room else None

@@ -1,0 +1,184 @@
+"""One membership of a listener in its group: connects member, scheduler, workers and outbox.
+
+A session does not recover. If it loses its partitions or cannot know what was committed, it ends,
+and everything that it has not committed is discarded.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+from confluent_kafka import Message
+
+from ottla.app.calls import Caller
+from ottla.app.engine.bookmark import Bookmark
+from ottla.app.engine.lane import Partition
+from ottla.app.engine.member import Member
+from ottla.app.engine.outbox import Outbox
+from ottla.app.engine.scheduler import Scheduler
+from ottla.app.engine.workers import Workers
+from ottla.app.engine.writer import Writer
+from ottla.app.listener import Listener
+from ottla.app.runner import Services
+from ottla.core.errors import OttlaError
+
+logger = logging.getLogger("ottla.app")
+
+STUCK_SECONDS: Final = 30.0
+"""A write that lasts longer makes the listener unhealthy, and ends a rebalance."""
+_TICK_SECONDS: Final = 0.025
+_CLOSE_SECONDS: Final = 3.0
+_PLAN_RECORDS: Final = 500
+"""Planning a fetch visits every partition, so it waits until this many records are finished."""
+
+
+class Session:
+    """Lives on the loop. Call `close` in every case."""
+
+    def __init__(
+        self, listener: Listener, services: Services, caller: Caller, transactional_id: str
+    ) -> None:
+        self.failure: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
+        self._listener = listener
+        self._services = services
+        self._scheduler: Scheduler[Message] = Scheduler()
+        self._writer = Writer(listener, services, transactional_id)
+        self._outbox = Outbox(self._writer, self._scheduler)
+        self._workers = Workers(
+            listener, services, caller, self._scheduler, self._outbox, self._on_progress
+        )
+        self._member: Member | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._ordered: frozenset[Partition] | None = None
+        self._unplanned_records = 0
+        self._is_ending = False
+
+    @property
+    def has_joined(self) -> bool:
+        return self._member is not None and self._member.has_joined and not self.failure.done()
+
+    def problem(self) -> str | None:
+        if self._outbox.writing_seconds < STUCK_SECONDS:
+            return None
+        return self._writer.trouble or "the cluster does not acknowledge records or offsets"
+
+    async def open(self) -> None:
+        await self._outbox.open()
+        settings = self._services.connection.consumer(self._listener.group)
+        self._member = Member(settings, self._listener.topics, self)
+        self._spawn(self._outbox.run(self._member, self._workers.wake))
+        self._spawn(self._tick())
+        for _ in range(self._listener.workers):
+            self._spawn(self._workers.work())
+
+    async def finish(self, timeout: float) -> None:
+        """Start no more calls, wait for those in progress, and commit unless the session failed."""
+        self._start_nothing()
+        deadline = asyncio.get_running_loop().time() + timeout
+        name = self._listener.name
+        try:
+            async with asyncio.timeout_at(deadline):
+                await self._workers.finish_revoked()
+        except TimeoutError:
+            logger.warning("listener %s: handlers still run; their records will be repeated", name)
+        if self._member is None or self.failure.done():
+            return
+        commit = self._spawn(self._outbox.commit())
+        seconds = max(deadline - asyncio.get_running_loop().time(), _CLOSE_SECONDS)
+        ends: list[asyncio.Future[Any]] = [commit, self.failure]
+        await asyncio.wait(ends, timeout=seconds, return_when="FIRST_COMPLETED")
+        if not commit.done():
+            logger.warning("listener %s: the last commit failed; records will be repeated", name)
+
+    async def close(self) -> None:
+        """Cancel the handlers, and leave the group."""
+        self._start_nothing()
+        for task in self._tasks:
+            task.cancel()
+        self._workers.close()
+        ends = [*self._tasks, self._outbox.close()]
+        if self._member is not None:
+            self._member.close()
+            ends.append(asyncio.wrap_future(self._member.closed))
+        await asyncio.wait(ends, timeout=_CLOSE_SECONDS)
+
+    def on_assigned(self, bookmarks: dict[Partition, Bookmark]) -> None:
+        if bookmarks and not self._is_ending:
+            logger.info("listener %s reads %s", self._listener.name, _names(list(bookmarks)))
+            for partition, bookmark in bookmarks.items():
+                self._scheduler.assign(partition, bookmark)
+
+    def on_records(self, fetched: list[tuple[Partition, list[Message]]]) -> None:
+        self._ordered = None
+        try:
+            for partition, records in fetched:
+                self._scheduler.add(partition, records)
+        except Exception as error:  # later records must not pass those that were not added
+            self.on_failure(error)
+        self._plan_fetch()
+        self._workers.wake()
+
+    def on_revoked(self, partitions: list[Partition], release: Callable[[], None]) -> None:
+        if not self._is_ending:  # otherwise `close` releases the member
+            logger.info("listener %s hands over %s", self._listener.name, _names(partitions))
+            self._scheduler.revoke(partitions)
+            self._spawn(self._hand_over(release))
+
+    def on_failure(self, error: BaseException) -> None:
+        if not self.failure.done():
+            self.failure.set_result(error)
+            self._writer.abandoned.set()
+            self._start_nothing()
+
+    async def _hand_over(self, release: Callable[[], None]) -> None:
+        await self._workers.finish_revoked()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(STUCK_SECONDS):
+                await self._outbox.commit()
+            return release()
+        raise OttlaError("the commit before a rebalance timed out")
+
+    async def _tick(self) -> None:
+        while True:
+            self._workers.tick()
+            self._plan_fetch()
+            await asyncio.sleep(_TICK_SECONDS)
+
+    def _on_progress(self, records: int) -> None:
+        self._unplanned_records += records
+        if self._ordered is None and (not records or self._unplanned_records >= _PLAN_RECORDS):
+            self._plan_fetch()
+
+    def _plan_fetch(self) -> None:
+        self._unplanned_records = 0
+        if self._member is None or self._is_ending:
+            return
+        left_out = self._scheduler.plan_fetch()
+        if left_out is not None and left_out != self._ordered:
+            self._ordered = left_out
+            self._member.fetch(left_out)
+
+    def _start_nothing(self) -> None:
+        self._is_ending = True
+        self._scheduler.revoke(self._scheduler.partitions)
+
+    def _spawn(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(coroutine, name=f"listener {self._listener.name}")
+        self._tasks.add(task)
+        task.add_done_callback(self._on_task_end)
+        return task
+
+    def _on_task_end(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if task.cancelled():
+            self.on_failure(OttlaError("a task of the listener was cancelled"))
+        elif (error := task.exception()) is not None:
+            self.on_failure(error)
+
+
+def _names(partitions: list[Partition]) -> str:
+    return ", ".join(f"{topic}-{index}" for topic, index in sorted(partitions))

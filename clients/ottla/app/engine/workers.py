@@ -1,0 +1,183 @@
+"""The workers of a listener: they take runs from the scheduler, and report how the runs ended.
+
+A run is sized to last a few milliseconds, so fast handlers pay for scheduling and for the hop to a
+thread once in hundreds of records. If a run lasts longer, `tick` takes back the records that it has
+not started, so that one slow record delays only its own key.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
+from typing import Final
+
+from confluent_kafka import Message
+
+from ottla.app.calls import RUN_SECONDS, Caller, Work
+from ottla.app.codecs import SchemaPending
+from ottla.app.engine.lane import Run
+from ottla.app.engine.outbox import Outbox
+from ottla.app.engine.scheduler import Scheduler
+from ottla.app.failures import dead_letter, report_failure, retry_delay
+from ottla.app.listener import Listener
+from ottla.app.runner import Services
+
+RUN_RECORDS_MAX: Final = 2_000
+_OVERDUE_SECONDS: Final = 0.05
+_WAITING_SECONDS: Final = 0.000_2
+"""A slower handler probably waits. Long runs would lock keys that other workers could serve."""
+_COMPUTING_SECONDS: Final = 0.000_04
+"""A faster handler only computes. More threads would only compete for the interpreter."""
+
+
+class Workers:
+    """Lives on the loop. `on_progress` receives the number of records that a run finished."""
+
+    def __init__(
+        self,
+        listener: Listener,
+        services: Services,
+        caller: Caller,
+        scheduler: Scheduler[Message],
+        outbox: Outbox,
+        on_progress: Callable[[int], None],
+    ) -> None:
+        self._listener = listener
+        self._services = services
+        self._caller = caller
+        self._scheduler = scheduler
+        self._outbox = outbox
+        self._on_progress = on_progress
+        self._threads = (
+            None if listener.is_async else ThreadPoolExecutor(listener.workers, "ottla-worker")
+        )
+        self._active: dict[Run[Message], Work] = {}
+        self._idle: list[asyncio.Event] = []
+        self._run_ended = asyncio.Event()
+        self._size = listener.batch or 1
+        self._is_computing = False
+        self._turn_ends_at: float | None = None
+        """Handlers need not suspend. After this time, no run starts in this turn of the loop."""
+
+    async def work(self) -> None:
+        """Be one worker until the task is cancelled."""
+        loop = asyncio.get_running_loop()
+        woken = asyncio.Event()
+        while True:
+            if (run := self._take()) is None:
+                woken.clear()
+                self._idle.append(woken)
+                await woken.wait()
+                continue
+            work = self._active[run] = Work(run.records, run.attempt)
+            self.wake()
+            if self._threads is None:
+                await self._caller.call_async(work)
+            else:
+                await loop.run_in_executor(
+                    self._threads, copy_context().run, self._caller.call_blocking, work
+                )
+            del self._active[run]
+            self._end(run, work)
+            self._run_ended.set()
+
+    def wake(self) -> None:
+        """Let one idle worker look for a run. If it finds one, it wakes the next."""
+        if self._idle:
+            self._idle.pop().set()
+
+    def tick(self) -> None:
+        """Shorten the runs that are overdue, and start the retries that are due."""
+        overdue = time.monotonic() - _OVERDUE_SECONDS
+        for run, work in self._active.items():
+            if work.started_at < overdue:
+                self._is_computing = False
+                self._shorten(run, work)
+        self.wake()
+
+    async def finish_revoked(self) -> None:
+        """Wait for the calls in progress whose partitions the scheduler has revoked."""
+        while revoked := [run for run in self._active if not self._scheduler.owns(run)]:
+            for run in revoked:
+                self._active[run].is_revoked = True
+                self._shorten(run, self._active[run])
+            self._run_ended.clear()
+            await self._run_ended.wait()
+
+    def close(self) -> None:
+        for work in self._active.values():
+            work.is_revoked = True
+            if self._listener.batch is None:
+                work.withdraw()
+        if self._threads is not None:
+            self._threads.shutdown(wait=False, cancel_futures=True)
+
+    def _take(self) -> Run[Message] | None:
+        now = time.monotonic()
+        if self._turn_ends_at is None:
+            self._turn_ends_at = now + RUN_SECONDS
+            asyncio.get_running_loop().call_soon(self._next_turn)
+        elif now > self._turn_ends_at:
+            return None
+        if not self._outbox.has_room or (self._is_computing and self._active):
+            return None
+        run = self._scheduler.take(self._size, 1000 * now)
+        if run is None and not self._active:
+            self._on_progress(0)
+        return run
+
+    def _next_turn(self) -> None:
+        if time.monotonic() > (self._turn_ends_at or 0.0):
+            self.wake()
+        self._turn_ends_at = None
+
+    def _shorten(self, run: Run[Message], work: Work) -> None:
+        """Leave the run only the record whose call may be in progress."""
+        if self._listener.batch is not None or len(run.records) < 2:
+            return
+        self._size = 1
+        started = len(run.records) - work.withdraw()
+        if started:
+            self._outbox.add_answers(work.take_outputs_before(run.records[started - 1]))
+            work.settled = started - 1
+        self._scheduler.settle(run, work.settled, min(started, 1))
+
+    def _end(self, run: Run[Message], work: Work) -> None:
+        started = len(run.records) - work.withdraw()
+        failed = 0 if work.error is None else started if self._listener.batch else 1
+        self._outbox.add_answers(work.outputs)
+        self._scheduler.settle(run, started - failed, failed)
+        if handled := work.settled + started - failed:
+            self._resize(work.seconds / (handled + failed))
+            for observer in self._services.observers:
+                observer.handled(self._listener, handled, work.seconds)
+            self._on_progress(handled)
+        if failed > 1:
+            self._scheduler.split(run)
+        elif work.error is not None and not (
+            work.is_revoked and isinstance(work.error, SchemaPending)
+        ):
+            self._fail(run, work.error)
+
+    def _fail(self, run: Run[Message], error: BaseException) -> None:
+        (message,) = run.records
+        delay = retry_delay(self._listener, error, run.attempt)
+        report_failure(self._listener, self._services, message, error, delay)
+        if delay is None:
+            self._outbox.add_dead_letter(dead_letter(self._listener, message, error))
+            self._scheduler.settle(run, 1)
+        else:
+            self._scheduler.retry(run, 1000 * (time.monotonic() + delay))
+
+    def _resize(self, record_seconds: float) -> None:
+        if self._listener.batch is not None:
+            return
+        self._is_computing = self._threads is not None and record_seconds < _COMPUTING_SECONDS
+        if record_seconds > _WAITING_SECONDS and self._listener.workers > 1:
+            self._size = 1
+        else:
+            fitting = int(RUN_SECONDS / max(record_seconds, 1e-9))
+            self._size = max(1, min(fitting, 4 * self._size, RUN_RECORDS_MAX))

@@ -1,0 +1,259 @@
+"""Makes finished records durable: first their outputs, then their bookmarks.
+
+| | answers | dead letters and bookmarks |
+|---|---|---|
+| default | written first | one transaction; a plain commit if there are no dead letters |
+| default, transactions refused | written first | dead letters, then a plain commit |
+| exactly once | in the transaction | one transaction |
+
+A write whose failure is certain is repeated. If the outcome is unknown, the error ends the session,
+and the next session reads the outcome from the committed offsets.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections import Counter
+from dataclasses import dataclass, field
+from operator import itemgetter
+from typing import Final
+
+from confluent_kafka import KafkaError, KafkaException, TopicPartition
+
+from ottla.app.calls import Output, sources_of
+from ottla.app.engine.bookmark import Bookmark
+from ottla.app.engine.lane import Partition
+from ottla.app.engine.member import Member, MembershipLost
+from ottla.app.engine.outlet import Abandoned, Outlet, Undelivered
+from ottla.app.errors import SendError, describe
+from ottla.app.failures import dead_letter, report_failure, smaller
+from ottla.app.listener import Listener
+from ottla.app.runner import Services
+from ottla.app.topics import create_dead_letter_topic
+from ottla.core.errors import ConfigError
+
+logger = logging.getLogger("ottla.app")
+
+_BACKOFF_SECONDS_MAX: Final = 2.0
+_COORDINATOR_SECONDS_MAX: Final = 30.0
+_TOO_LARGE: Final = {KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE}
+_RECORD_FAULTS: Final = {*_TOO_LARGE, KafkaError.INVALID_RECORD, KafkaError._UNKNOWN_PARTITION}
+_EXPELLED: Final = (KafkaError.UNKNOWN_MEMBER_ID, KafkaError._ASSIGNMENT_LOST)
+_REBALANCING: Final = (KafkaError.ILLEGAL_GENERATION, KafkaError.REBALANCE_IN_PROGRESS)
+
+
+@dataclass(slots=True)
+class Wave:
+    """Everything that was finished since the previous wave."""
+
+    answers: list[Output] = field(default_factory=list)
+    dead_letters: list[Output] = field(default_factory=list)
+    bookmarks: dict[Partition, Bookmark] = field(default_factory=dict)
+    value_bytes: int = 0
+
+
+class Writer:
+    """All methods block, and one thread calls them. Any thread may set `abandoned`."""
+
+    def __init__(self, listener: Listener, services: Services, transactional_id: str) -> None:
+        self.abandoned = threading.Event()
+        self.trouble: str | None = None
+        """Why the write in progress is being repeated."""
+        self._listener = listener
+        self._services = services
+        self._transactional_id = transactional_id
+        self._outlets: dict[bool, Outlet] = {}
+        self._has_transactions = False
+        self._next_init_at: float | None = None
+        self._keeps_metadata = True
+        self._created: set[str] = set()
+        self._uncommitted: dict[Partition, Bookmark] = {}
+        self._failures = 0
+
+    def open(self) -> None:
+        """Connect. ConfigError: the listener needs transactions, and the cluster has none."""
+        if not self._listener.exactly_once:
+            if self._listener.to is not None:
+                self._outlet(transactional=False)
+            return
+        try:
+            self._outlet(transactional=True).init_transactions(_COORDINATOR_SECONDS_MAX)
+        except KafkaException as error:
+            raise ConfigError(f"exactly_once needs transactions: {self._advice(error)}") from None
+
+    def write(self, wave: Wave, member: Member, commit: bool) -> None:
+        """Write a wave. Without `commit`, its bookmarks may wait for a later wave."""
+        if self.abandoned.is_set():
+            raise Abandoned("the session has ended")
+        self._uncommitted |= wave.bookmarks
+        for outlet in self._outlets.values():
+            outlet.serve_callbacks()
+        if self._listener.exactly_once:
+            if self._uncommitted:
+                self._transact([wave.answers], wave, member)
+        else:
+            self._deliver(wave.answers, wave)
+            if wave.dead_letters and self._can_transact():
+                self._transact([], wave, member)
+            elif wave.dead_letters or commit:
+                self._create_topics(wave)
+                self._deliver(wave.dead_letters, wave)
+                self._commit(member)
+        self.trouble, self._failures = None, 0
+        for observer in self._services.observers:
+            for topic, records in Counter(map(itemgetter(1), wave.answers)).items():
+                observer.sent(topic, records)
+            if wave.dead_letters:
+                observer.dead_lettered(self._listener, len(wave.dead_letters))
+
+    def close(self) -> None:
+        while self._outlets:
+            self._outlets.popitem()[1].close()
+
+    def _deliver(self, outputs: list[Output], wave: Wave) -> None:
+        parts = [outputs] if outputs else []
+        while parts:
+            try:
+                self._outlet(transactional=False).write(parts[0])
+                del parts[0]
+            except Undelivered as error:
+                parts[0] = error.outputs
+                parts = self._after_refusal(parts, 0, error, wave)
+
+    def _transact(self, answers: list[list[Output]], wave: Wave, member: Member) -> None:
+        outlet = self._outlet(transactional=True)
+        parts = [part for part in (*answers, list(wave.dead_letters)) if part]
+        while True:
+            self._create_topics(wave)
+            outlet.begin()
+            written = 0
+            try:
+                for part in parts:
+                    outlet.write(part)
+                    written += 1
+                outlet.commit(self._offsets(), member.group_metadata())
+                self._uncommitted.clear()
+                return
+            except Undelivered as error:
+                outlet.abort()
+                known = len(wave.dead_letters)
+                parts = self._after_refusal(parts, written, error, wave)
+                parts += [[letter] for letter in wave.dead_letters[known:]]
+            except MembershipLost:
+                outlet.abort()
+                raise
+            except KafkaException as error:
+                if not error.args[0].txn_requires_abort():
+                    raise
+                outlet.abort()
+                self._after_failed_commit(error)
+
+    def _commit(self, member: Member) -> None:
+        while self._uncommitted:
+            try:
+                member.commit(self._offsets())
+                self._uncommitted.clear()
+            except KafkaException as error:
+                self._after_failed_commit(error)
+
+    def _offsets(self) -> list[TopicPartition]:
+        offsets = []
+        for (topic, index), bookmark in self._uncommitted.items():
+            if bookmark.unfinished and self._keeps_metadata:
+                offsets.append(TopicPartition(topic, index, bookmark.offset, bookmark.metadata()))
+            else:
+                offsets.append(TopicPartition(topic, index, bookmark.offset))
+        return offsets
+
+    def _after_refusal(
+        self, parts: list[list[Output]], index: int, error: Undelivered, wave: Wave
+    ) -> list[list[Output]]:
+        """The parts to write next. A broker refuses whole batches, so halving finds the record."""
+        part = parts[index]
+        is_record_fault = not error.codes.isdisjoint(_RECORD_FAULTS)
+        if is_record_fault and (half := len(part) // 2):
+            return [*parts[:index], part[:half], part[half:], *parts[index + 1 :]]
+        sources = sources_of(part[0])
+        letters = [at for at, letter in enumerate(wave.dead_letters) if letter is part[0]]
+        if letters and error.codes & _TOO_LARGE and (small := smaller(part[0])) is not None:
+            logger.warning("shortening the dead letter of %s: %s", describe(sources[0]), error)
+            wave.dead_letters[letters[0]] = small
+            return [*parts[:index], [small], *parts[index + 1 :]]
+        if letters or not is_record_fault:
+            self._created.clear()
+            self._back_off(f"{error} (for {describe(sources[0])})")
+            return parts
+        failure = SendError(str(error))
+        known = {id(letter[0]) for letter in wave.dead_letters}
+        for message in (one for one in sources if id(one) not in known):
+            report_failure(self._listener, self._services, message, failure, None)
+            wave.dead_letters.append(dead_letter(self._listener, message, failure))
+        dead = set(map(id, sources))
+        void = {id(one) for one in wave.answers if dead.issuperset(map(id, sources_of(one)))}
+        wave.answers = [one for one in wave.answers if id(one) not in void]
+        return [left for part in parts if (left := [one for one in part if id(one) not in void])]
+
+    def _after_failed_commit(self, failure: KafkaException) -> None:
+        error = failure.args[0]
+        reason = f"cannot commit offsets: {error.str()}"
+        if error.code() in _EXPELLED:
+            raise MembershipLost
+        if error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
+            raise failure
+        if error.code() == KafkaError.OFFSET_METADATA_TOO_LARGE:
+            reason += "; set offset.metadata.max.bytes of the brokers to 4096 or more"
+            self._keeps_metadata = self._listener.exactly_once
+        self._back_off(reason, logging.INFO if error.code() in _REBALANCING else logging.WARNING)
+
+    def _back_off(self, reason: str, level: int = logging.WARNING) -> None:
+        if reason != self.trouble:
+            logger.log(level, "listener %s: %s; trying again", self._listener.name, reason)
+        self.trouble = reason
+        self._failures += 1
+        if self.abandoned.wait(min(0.05 * self._failures, _BACKOFF_SECONDS_MAX)):
+            raise Abandoned(reason)
+
+    def _can_transact(self) -> bool:
+        """Whether dead letters can have a transaction. A refusal is checked again each minute."""
+        is_first = self._next_init_at is None
+        if self._has_transactions or time.monotonic() < (self._next_init_at or 0.0):
+            return self._has_transactions
+        try:
+            outlet = self._outlet(transactional=True)
+            outlet.init_transactions(_COORDINATOR_SECONDS_MAX if is_first else 0.0)
+            self._has_transactions = True
+        except KafkaException as error:
+            if (refused := self._outlets.pop(True, None)) is not None:
+                refused.close()
+            self._next_init_at = time.monotonic() + 60.0
+            if is_first:
+                logger.warning(
+                    "listener %s has no transactions, so a crash can repeat a dead letter: %s",
+                    self._listener.name,
+                    self._advice(error),
+                )
+        return self._has_transactions
+
+    def _advice(self, error: KafkaException) -> str:
+        return (
+            f"{error.args[0].str()}; the cluster must allow transactional ids that begin with "
+            f"{self._listener.group + '-'!r}"
+        )
+
+    def _create_topics(self, wave: Wave) -> None:
+        for letter in wave.dead_letters:
+            if (topic := letter[1]) not in self._created:
+                source = str(sources_of(letter)[0].topic())
+                create_dead_letter_topic(self._services.connection, topic, source)
+                self._created.add(topic)
+
+    def _outlet(self, transactional: bool) -> Outlet:
+        if transactional not in self._outlets:
+            self._outlets[transactional] = Outlet(
+                self._services.connection.producer(),
+                self.abandoned,
+                self._transactional_id if transactional else None,
+            )
+        return self._outlets[transactional]

@@ -1,0 +1,91 @@
+"""What follows a failed attempt: a retry or a dead letter, and an entry in the log."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from typing import Any, Final
+
+from confluent_kafka import Message
+
+from ottla.app.calls import ANY_PARTITION, Output, headers_of
+from ottla.app.codecs import UndecodableError
+from ottla.app.errors import Reject, SendError, describe
+from ottla.app.listener import Listener
+from ottla.app.runner import Services
+from ottla.dead_letters.headers import TIMESTAMP_TYPES, dead_letter_headers
+
+logger = logging.getLogger("ottla.app")
+
+_OMITTED: Final = ("ottla_dlt-omitted", b"value")
+_SHORT_HEADER_BYTES_MAX: Final = 256
+
+
+def retry_delay(listener: Listener, error: BaseException, attempt: int) -> float | None:
+    """The seconds until the next attempt. None: the record becomes a dead letter."""
+    if isinstance(error, Reject | UndecodableError) or attempt > len(listener.retry):
+        return None
+    return listener.retry[attempt - 1]
+
+
+def report_failure(
+    listener: Listener,
+    services: Services,
+    message: Message,
+    error: BaseException,
+    delay: float | None,
+) -> None:
+    """Log a failed attempt, and report it to the observers."""
+    topic = listener.dead_letter_topic(str(message.topic()))
+    has_trace = delay is None and not isinstance(error, Reject | UndecodableError | SendError)
+    logger.log(
+        logging.ERROR if delay is None else logging.WARNING,
+        "listener %s failed at %s: %.1000r; %s",
+        listener.name,
+        describe(message),
+        error,
+        f"the record goes to {topic}" if delay is None else f"next attempt in {delay:g} s",
+        exc_info=error if has_trace else None,
+    )
+    for observer in services.observers:
+        observer.failed(listener, error, delay is not None)
+
+
+def dead_letter(listener: Listener, message: Message, error: BaseException) -> Output:
+    """The record with Spring's headers, addressed to its dead letter topic."""
+    original: Any = []
+    with contextlib.suppress(UndecodableError):
+        original = headers_of(message)
+    topic = str(message.topic())
+    timestamp_type, timestamp_ms = message.timestamp()
+    headers = dead_letter_headers(
+        original,
+        error,
+        topic=topic,
+        partition=message.partition() or 0,
+        offset=message.offset() or 0,
+        timestamp_ms=timestamp_ms,
+        timestamp_type=TIMESTAMP_TYPES[timestamp_type],
+        group=listener.group,
+    )
+    to = listener.dead_letter_topic(topic)
+    return message, to, message.value(), message.key(), list(headers), ANY_PARTITION
+
+
+def smaller(letter: Output) -> Output | None:
+    """A dead letter for a topic that refuses `letter` as too large. None: there is none.
+
+    First the texts of the error are cut. Then the value and long headers are left out, and
+    `ottla dlt retry` reads them from the original record.
+    """
+    source, topic, value, key, headers, partition = letter
+    if headers is None or _OMITTED in headers:
+        return None
+    cut = [
+        (name, text[:_SHORT_HEADER_BYTES_MAX] if text and "dlt-exception" in name else text)
+        for name, text in headers
+    ]
+    if cut != headers:
+        return source, topic, value, key, cut, partition
+    short = [one for one in cut if len(one[1] or b"") <= _SHORT_HEADER_BYTES_MAX]
+    return source, topic, b"", key, [*short, _OMITTED], partition

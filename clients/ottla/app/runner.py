@@ -1,0 +1,36 @@
+"""What an app expects of the code that runs one listener, and what it offers that code."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from ottla.app.codecs import SchemaRegistry
+from ottla.app.connection import Connection
+from ottla.app.observer import Observer, Tracer
+from ottla.app.sender import Sender
+
+
+@dataclass(frozen=True, slots=True)
+class Services:
+    """What the listeners of a running app share."""
+
+    connection: Connection
+    sender: Sender
+    registry: SchemaRegistry
+    observers: Sequence[Observer] = ()
+    tracer: Tracer | None = None
+
+
+class Runner(Protocol):
+    """Runs one listener, once."""
+
+    async def start(self) -> None:
+        """Begin to handle records in the background. OttlaError: the listener cannot run."""
+
+    async def stop(self, timeout: float) -> None:
+        """Finish the calls in progress and disconnect. Also follows a start that failed."""
+
+    def problem(self) -> str | None:
+        """Why the listener cannot work at present. Any thread may ask."""

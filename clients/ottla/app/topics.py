@@ -1,0 +1,64 @@
+"""Checks that the cluster responds, and creates dead letter topics. All functions block."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import time
+from typing import Final
+
+from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka.admin import AdminClient, ConfigResource  # type: ignore[attr-defined]
+from confluent_kafka.cimpl import NewTopic
+
+from ottla.app.connection import Connection
+from ottla.core.errors import ConfigError, OttlaError
+
+logger = logging.getLogger("ottla.app")
+
+_REQUEST_SECONDS: Final = 5.0
+_HEADER_BYTES: Final = 128 * 1024
+"""Room for the headers that make a dead letter larger than its record."""
+_SIZE: Final = "max.message.bytes"
+
+
+def check_cluster(connection: Connection, timeout: float) -> None:
+    """OttlaError: no broker responds within `timeout` seconds, or the login fails."""
+    errors: list[KafkaError] = []
+    try:
+        admin = AdminClient({**connection.common(), "error_cb": errors.append, "log_level": 0})
+    except KafkaException as error:
+        raise ConfigError(f"config is wrong: {error.args[0].str()}") from None
+    deadline = time.monotonic() + timeout
+    response = admin.describe_cluster(request_timeout=timeout)
+    while not response.done() and time.monotonic() < deadline:
+        admin.poll(0.005)
+        for refusal in errors:
+            if refusal.code() == KafkaError._AUTHENTICATION:
+                raise ConfigError(f"cannot log in at {connection.bootstrap}: {refusal.str()}")
+    if not response.done() or response.exception() is not None:
+        reasons = [one.str() for one in errors if one.code() != KafkaError._ALL_BROKERS_DOWN]
+        raise OttlaError(
+            f"no broker responds at {connection.bootstrap} ({(reasons or ['time-out'])[-1]}); "
+            "start a cluster with 'ottla up', or name one with OTTLA_BOOTSTRAP"
+        )
+
+
+def create_dead_letter_topic(connection: Connection, topic: str, source: str) -> None:
+    """Create `topic` with the partitions of `source`, as Spring expects, unless it exists.
+
+    A failure is only logged: the topic may exist although this user cannot create topics.
+    """
+    admin = AdminClient(connection.common())
+    try:
+        known = admin.list_topics(source, timeout=_REQUEST_SECONDS).topics[source]
+        settings = {"cleanup.policy": "delete"}
+        with contextlib.suppress(KafkaException, KeyError):
+            resource = ConfigResource("topic", source)
+            found = admin.describe_configs([resource], request_timeout=_REQUEST_SECONDS)[resource]
+            settings[_SIZE] = str(min(int(found.result()[_SIZE].value) + _HEADER_BYTES, 2**31 - 1))
+        wanted = NewTopic(topic, len(known.partitions) or -1, -1, config=settings)
+        admin.create_topics([wanted], request_timeout=_REQUEST_SECONDS)[topic].result()
+    except KafkaException as error:
+        if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
+            logger.info("cannot create the topic %s: %s", topic, error.args[0].str())
