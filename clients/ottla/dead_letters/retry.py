@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
-from ottla.client.errors import ProducerFencedError, TransactionAbortableError, sentence
+from ottla.client.errors import ProducerFencedError, TransactionAbortableError
 from ottla.client.fetcher import ConsumerRecord
 from ottla.client.leaders import TopicPartition
 from ottla.client.model import GroupMetadata
@@ -209,9 +209,8 @@ def _commit(producer: TransactionalProducer, group: str, steps: list[_Step]) -> 
             "'ottla dlt show' prints the letters that still wait"
         ) from error
     except TransactionAbortableError as error:
-        raise OttlaError(
-            f"{sentence(error.__cause__ or error)}; the letters of this transaction still wait"
-        ) from error
+        reason = str(error).partition("; abort()")[0]  # the rest is advice for programmers
+        raise OttlaError(f"{reason}; the letters of this transaction still wait") from error
 
 
 def _count(report: Report, steps: list[_Step]) -> None:
