@@ -1,4 +1,4 @@
-"""python -m tests.conformance.compatibility [--clients a,b] [--scenarios x,y] [--out FILE]"""
+"""`make compatibility`: runs the tables of clients and of frameworks, or the selected parts."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from tests.conformance.compatibility.program import BuiltClient, build, load_cli
 from tests.conformance.compatibility.report import Column, made_text, page
 from tests.conformance.compatibility.run import TableRun, in_order
 from tests.conformance.compatibility.scenarios import SCENARIOS
+from tests.conformance.frameworks.catalog import FRAMEWORKS
+from tests.conformance.frameworks.table import run_row, section, split_page
 from tests.support.apache_kafka import JARS_VARIABLE
 
 _ERRORS_SHOWN = 1_500
@@ -22,10 +24,23 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="make compatibility")
     parser.add_argument("--clients", help="folders, with commas; all unless told")
     parser.add_argument("--scenarios", help="names, with commas; all unless told")
+    parser.add_argument("--frameworks", help=f"with commas, of: {', '.join(FRAMEWORKS)}")
     parser.add_argument(
         "--out", type=Path, help="the page; a run of some cells replaces only these"
     )
     arguments = parser.parse_args()
+    frameworks = _chosen(arguments.frameworks, list(FRAMEWORKS))
+    selects_cells = arguments.clients or arguments.scenarios
+    failures = 0
+    if selects_cells or not arguments.frameworks:
+        failures += _run_clients(arguments)
+    if arguments.frameworks or not selects_cells:
+        failures += _run_frameworks(frameworks, arguments.out)
+    return 1 if failures else 0
+
+
+def _run_clients(arguments: argparse.Namespace) -> int:
+    """Returns the number of cells with an unexpected outcome."""
     programs = {program.id: program for program in load_clients()}
     known = read_known(programs)
     chosen = _chosen(arguments.clients, list(programs))
@@ -47,17 +62,39 @@ def main() -> int:
         cells = {key: future.result() for key, future in run.cells.items()}
     if arguments.out:
         is_whole = len(cells) == len(programs) * len(SCENARIOS)
-        before = "" if is_whole or not arguments.out.exists() else arguments.out.read_text("utf-8")
-        arguments.out.write_text(page(columns, cells, made_text(date.today()), before), "utf-8")
+        before, frameworks = _read_page(arguments.out)
+        clients = page(columns, cells, made_text(date.today()), "" if is_whole else before)
+        arguments.out.write_text(clients + frameworks, "utf-8")
     surprises = [cell for cell in cells.values() if not cell.outcome.is_expected]
     print(f"{len(cells)} cells, {len(surprises)} that were not expected")
-    return 1 if surprises else 0
+    return len(surprises)
+
+
+def _run_frameworks(names: list[str], out: Path | None) -> int:
+    """Returns the number of frameworks that failed."""
+    failures = 0
+    for name in names:
+        print(f"running {name}", flush=True)
+        row = run_row(FRAMEWORKS[name])
+        print(row.text(), flush=True)
+        if row.logs:
+            failures += 1
+            print(f"{name} failed; its logs are in {row.logs}", flush=True)
+        if out:
+            made = made_text(date.today())
+            clients, before = _read_page(out)
+            out.write_text(clients + section([row], made, before), "utf-8")
+    return failures
+
+
+def _read_page(file: Path) -> tuple[str, str]:
+    return split_page(file.read_text("utf-8") if file.exists() else "")
 
 
 def _chosen(named: str | None, every: list[str]) -> list[str]:
     names = named.split(",") if named else every
     if unknown := set(names) - set(every):
-        sys.exit(f"no such client or scenario: {', '.join(sorted(unknown))}")
+        sys.exit(f"unknown name: {', '.join(sorted(unknown))}; choose from {', '.join(every)}")
     return names
 
 
