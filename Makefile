@@ -89,9 +89,9 @@ compose: $(READY) ## Build the image, run docker-compose.yml and break it; as ro
 conformance: $(READY) $(KAFKA_JARS)/.ready $(SPRING)/target/.fetched ## Compare with Apache Kafka itself: its tools, its files; needs java and mvn
 	OTTLA_KAFKA_JARS=$(KAFKA_JARS) $(BIN)/python -m pytest tests/conformance tests/chaos/test_exactly_once.py -m apache_kafka
 
-compatibility: $(READY) $(KAFKA_JARS)/.ready ## Run every client × scenario, write clients/COMPATIBILITY.md; needs java, mvn, node, go, cargo, kcat; CLIENTS=a,b SCENARIOS=x,y replace only these cells
+compatibility: $(READY) $(KAFKA_JARS)/.ready ## Run every client × scenario and every framework, write clients/COMPATIBILITY.md; needs java, mvn, node, go, cargo, kcat; CLIENTS=a,b SCENARIOS=x,y FRAMEWORKS=a,b replace only these cells
 	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.conformance.compatibility \
-	  $(if $(CLIENTS),--clients $(CLIENTS)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) --out clients/COMPATIBILITY.md
+	  $(if $(CLIENTS),--clients $(CLIENTS)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(FRAMEWORKS),--frameworks $(FRAMEWORKS)) --out clients/COMPATIBILITY.md
 
 KAFKA_POM := tests/conformance/kafka/pom.xml
 $(KAFKA_JARS)/.ready: $(KAFKA_POM)
