@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import lru_cache
 from types import NoneType, UnionType
 from typing import Annotated, Any, Union, get_args, get_origin
 
 from ottla.app.codecs import plain
 from ottla.app.codecs.errors import reason, type_name
 from ottla.app.codecs.formats import Format
+from ottla.app.codecs.framed import Framed
 from ottla.app.codecs.registry import SchemaRegistry
 from ottla.core.errors import ConfigError
 
@@ -27,10 +29,15 @@ class Codec:
 
 def codec_for(annotation: Any, registry: SchemaRegistry | None = None) -> Codec:
     """The codec for a resolved annotation. ConfigError: the annotation is not supported."""
-    kind, is_optional, _ = _split(annotation)
+    kind, is_optional, format = _split(annotation)
     try:
-        return Codec(plain.decoder(kind, is_optional), plain.encode)
-    except (TypeError, NameError) as error:
+        if format is None:
+            return Codec(plain.decoder(kind, is_optional), plain.encode)
+        framed = Framed(kind, is_optional, format, registry or SchemaRegistry())
+        return Codec(framed.decode, framed.encode, format)
+    except ConfigError:
+        raise
+    except Exception as error:
         raise ConfigError(
             f"the type {type_name(kind)} is not supported: {reason(error)}; use bytes, str, dict, "
             "or a dataclass, pydantic model or msgspec struct from the top level of a module"
@@ -44,7 +51,18 @@ def encode(
     registry: SchemaRegistry | None = None,
 ) -> bytes | None:
     """The bytes of a value. EncodeError; with a format also ConfigError and SchemaPending."""
-    return plain.encode(value, topic)
+    if format is None or value is None:
+        return plain.encode(value, topic)
+    kind: Any = type(value)
+    return _codec_of_values(kind, format, registry).encode(value, topic)
+
+
+@lru_cache(maxsize=1024)
+def _codec_of_values(kind: Any, format: Format, registry: SchemaRegistry | None) -> Codec:
+    codec = codec_for(Annotated[kind, format], registry)
+    if codec.format is None:
+        raise ConfigError(f"a format is Avro(), Protobuf() or JsonSchema(), not {format!r}")
+    return codec
 
 
 def _split(annotation: Any) -> tuple[Any, bool, Format | None]:
@@ -57,7 +75,7 @@ def _split(annotation: Any) -> tuple[Any, bool, Format | None]:
                 mark = mark()
             if isinstance(mark, Format):
                 format = mark
-            elif kind not in (bytes, str):
+            else:
                 kind = Annotated[kind, mark]
         return kind, is_optional, format
     if origin in (Union, UnionType):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 from msgspec import inspect as nodes
@@ -33,8 +33,7 @@ def model_of(kind: Any) -> Model:
         adapter = TypeAdapter(kind)
         adapter.rebuild()  # reports names that cannot be resolved
         return Model(adapter.validate_json, adapter.validate_python, adapter.json_schema)
-    parts = list(_parts(nodes.type_info(kind), set()))
-    for part in parts:
+    for part in _parts(nodes.type_info(kind), set()):
         if isinstance(part, nodes.CustomType) and not (part.cls is object or is_pydantic(part.cls)):
             raise TypeError(f"{type_name(part.cls)} has no JSON form")
     return Model(
@@ -62,10 +61,17 @@ def to_json(value: Any) -> bytes:
     return _encoder.encode(value)
 
 
+def to_builtins(value: Any, kept: tuple[type, ...]) -> Any:
+    """A value as dicts, lists and scalars. Values of the `kept` types stay as they are."""
+    return msgspec.to_builtins(value, builtin_types=kept, str_keys=True, enc_hook=_pydantic_fields)
+
+
 def _has_pydantic_part(kind: Any) -> bool:
     if hasattr(kind, "__value__"):  # the statement `type`, which may be recursive
         return is_pydantic(kind.__value__)
-    return is_pydantic(kind) or any(map(_has_pydantic_part, getattr(kind, "__args__", ())))
+    if type(kind).__module__.startswith("pydantic."):  # a model, or a constraint in Annotated
+        return True
+    return is_pydantic(kind) or any(map(_has_pydantic_part, get_args(kind)))
 
 
 def _parts(node: object, seen: set[int]) -> Iterator[object]:
@@ -80,6 +86,12 @@ def _parts(node: object, seen: set[int]) -> Iterator[object]:
 
 def _to_pydantic(kind: Any, value: object) -> Any:
     return value if kind is object else kind.__pydantic_validator__.validate_python(value)
+
+
+def _pydantic_fields(value: Any) -> Any:
+    if not is_pydantic(type(value)):
+        raise TypeError(f"{type_name(type(value))} is not supported")
+    return value.__pydantic_serializer__.to_python(value, by_alias=True)
 
 
 def _from_pydantic(value: object) -> msgspec.Raw:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from codecs import BOM_UTF8
 from collections.abc import Callable
 from enum import Enum
-from typing import Any
+from typing import Annotated, Any, Literal, get_args, get_origin
 
 from ottla.app.codecs.errors import EncodeError, UndecodableError, reason, type_name
 from ottla.app.codecs.models import is_protobuf, model_of, to_json
@@ -15,12 +15,16 @@ def decoder(kind: Any, is_optional: bool) -> Callable[[bytes | None], Any]:
     """TypeError or NameError: the type is not supported."""
     parse: Callable[[bytes], Any]
     is_json = False
+    base = get_args(kind)[0] if get_origin(kind) is Annotated else kind
     if kind in (bytes, bytearray, memoryview):
         parse = kind
     elif kind is str:
         parse = bytes.decode
-    elif is_protobuf(kind):
-        parse = kind.FromString
+    elif is_protobuf(base):
+        parse = base.FromString
+    elif base in (str, bytes) or _is_choice_of_texts(base):
+        check = model_of(kind).from_builtins
+        parse = check if base is bytes else lambda data: check(data.decode())
     else:
         parse, is_json = model_of(kind | None if is_optional else kind).from_json, True
 
@@ -43,6 +47,10 @@ def decoder(kind: Any, is_optional: bool) -> Callable[[bytes | None], Any]:
             raise UndecodableError(text) from error
 
     return decode
+
+
+def _is_choice_of_texts(kind: Any) -> bool:
+    return get_origin(kind) is Literal and all(type(one) is str for one in get_args(kind))
 
 
 def unexpected_tombstone(kind: object) -> UndecodableError:

@@ -1,15 +1,41 @@
-"""Asks the schema registry in the background, so that no codec blocks."""
+"""Asks the schema registry in the background, so that no codec blocks.
+
+confluent-kafka's serializers receive a `SchemaRegistry` in place of their blocking client. A call
+returns a response that has arrived earlier, or starts the request and raises `SchemaPending`.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-from collections.abc import Mapping
+import logging
+import math
+import os
+import re
+import threading
+import time
+from collections.abc import Callable, Hashable, Mapping
+from dataclasses import dataclass
+from functools import partialmethod
 from typing import Any, Final
 
-from ottla.core.errors import OttlaError
+from ottla.app.codecs.errors import reason
+from ottla.core.errors import ConfigError, OttlaError
 
+logger = logging.getLogger("ottla.app")
+
+URL_VARIABLE: Final = "OTTLA_SCHEMA_REGISTRY"
+_CLIENT_DEFAULTS: Final = {"timeout": 5, "max.retries": 0}
 _WAIT_SECONDS: Final = 0.5
+_RETRY_SECONDS: Final = 0.5
+_REFUSAL_SECONDS: Final = 5.0
+"""How long a refusal is remembered."""
+_WARNING_SECONDS: Final = 30.0
+_REQUESTS_MAX: Final = 8
+_RESPONSES_MAX: Final = 10_000
+_NOT_FOUND: Final = (40401, 40402, 40403)
+"""Subject, version and schema. A bare 404 comes from a proxy or from a wrong URL."""
+_INCOMPATIBLE_OR_INVALID: Final = (409, 422)
 
 
 class SchemaPending(OttlaError):
@@ -28,8 +54,116 @@ class SchemaPending(OttlaError):
         concurrent.futures.wait([self._done], _WAIT_SECONDS)
 
 
+@dataclass(frozen=True, slots=True)
+class _Response:
+    value: Any = None
+    refusal: str | None = None
+    expiry: float = math.inf
+
+
 class SchemaRegistry:
     """`settings` is a URL, or the settings of confluent-kafka's `SchemaRegistryClient`."""
 
     def __init__(self, settings: str | Mapping[str, Any] | None = None) -> None:
-        self._settings = settings
+        self._settings = {"url": settings} if isinstance(settings, str) else dict(settings or {})
+        self._client: Any = None
+        self._lock = threading.Lock()
+        self._requests: dict[Hashable, concurrent.futures.Future[None]] = {}
+        self._responses: dict[Hashable, _Response] = {}
+        self._fault: str | None = None
+        self._next_warning = 0.0
+
+    def open(self) -> None:
+        """Create the client without connecting. ConfigError: the settings are missing or wrong."""
+        if self._client is not None:
+            return
+        from confluent_kafka.schema_registry import SchemaRegistryClient
+
+        self._settings["url"] = self._settings.get("url") or os.environ.get(URL_VARIABLE, "")
+        if not str(self._settings["url"]).startswith(("http://", "https://")):
+            raise ConfigError(
+                "the URL of a schema registry is missing; pass schema_registry='http://HOST:8081' "
+                f"to App, or set {URL_VARIABLE}"
+            )
+        try:
+            self._client = SchemaRegistryClient({**_CLIENT_DEFAULTS, **self._settings})
+        except (ValueError, TypeError, OSError) as error:
+            raise ConfigError(f"schema_registry is wrong: {reason(error)}") from None
+
+    def config(self) -> dict[str, Any]:
+        """The settings, which the serializers pass to their rules."""
+        return self._settings
+
+    def _call(self, method: str, *arguments: Hashable, **options: Hashable) -> Any:
+        """LookupError: the registry refuses the request."""
+        key = (method, arguments, *options.items())
+        with self._lock:
+            response = self._responses.get(key)
+            if response is not None and time.monotonic() < response.expiry:
+                if response.refusal is not None:
+                    raise LookupError(f"the schema registry reports: {response.refusal}")
+                return response.value
+            if key not in self._requests and len(self._requests) < _REQUESTS_MAX:
+                threading.Thread(
+                    target=self._request,
+                    args=(key, lambda: getattr(self._client, method)(*arguments, **options)),
+                    name="ottla-schema-registry",
+                    daemon=True,
+                ).start()
+                self._requests[key] = concurrent.futures.Future()
+            done = self._requests.get(key) or next(iter(self._requests.values()))
+        raise SchemaPending(self._state(), done)
+
+    get_schema = partialmethod(_call, "get_schema")
+    get_version = partialmethod(_call, "get_version")
+    lookup_schema = partialmethod(_call, "lookup_schema")
+    register_schema = partialmethod(_call, "register_schema")
+    register_schema_full_response = partialmethod(_call, "register_schema_full_response")
+
+    def _request(self, key: Hashable, send: Callable[[], Any]) -> None:
+        response = self._response(send)
+        if response is None or response.refusal is not None:
+            # A refusal counts only when repeated: a replica of the registry may lack a new schema.
+            time.sleep(_RETRY_SECONDS)
+            response = response and self._response(send)
+        with self._lock:
+            if response is not None:
+                if len(self._responses) >= _RESPONSES_MAX:
+                    del self._responses[next(iter(self._responses))]
+                self._responses[key] = response
+            done = self._requests.pop(key)
+        done.set_result(None)
+
+    def _response(self, send: Callable[[], Any]) -> _Response | None:
+        """None: the registry is unavailable. That includes a refused login."""
+        try:
+            response = _Response(_complete(send()))
+        except Exception as error:
+            if not _is_refusal(error):
+                self._fault = reason(error)
+                self._client.clear_caches()  # they may contain an incomplete response
+                if time.monotonic() >= self._next_warning:
+                    self._next_warning = time.monotonic() + _WARNING_SECONDS
+                    logger.warning("%s; the records that need it wait", self._state())
+                return None
+            response = _Response(None, reason(error), time.monotonic() + _REFUSAL_SECONDS)
+        self._fault = None
+        return response
+
+    def _state(self) -> str:
+        url = re.sub(r"//[^/]*@", "//", self._settings["url"])  # without the password
+        return f"the schema registry at {url} is unavailable: {self._fault or 'no response yet'}"
+
+
+def _is_refusal(error: Exception) -> bool:
+    return (
+        getattr(error, "error_code", None) in _NOT_FOUND
+        or getattr(error, "http_status_code", None) in _INCOMPATIBLE_OR_INVALID
+    )
+
+
+def _complete(value: Any) -> Any:
+    """The client accepts any JSON object as a response, also that of another service."""
+    if value is None or None in (getattr(value, "schema_str", ""), getattr(value, "schema_id", 0)):
+        raise ValueError("the response has no schema; check the URL")
+    return value

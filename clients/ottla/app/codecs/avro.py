@@ -1,0 +1,96 @@
+"""Avro with a schema registry.
+
+Without a schema of its own, a reader matches the writer's fields to its type by name. So the name
+and the namespace of the writer's record do not matter.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+from datetime import date, datetime, time
+from decimal import Decimal
+from functools import lru_cache
+from typing import Any, Final
+
+from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from fastavro import _read_py, parse_schema
+
+from ottla.app.codecs.avro_schema import derive_schema
+from ottla.app.codecs.models import model_of, to_builtins
+
+_WRITERS_MAX: Final = 1_000
+_NATIVE: Final = (bytes, bytearray, datetime, date, time)
+
+
+class AvroSerde:
+    def __init__(self, kind: Any, schema: str | None, registry: Any) -> None:
+        self._kind = kind
+        self._schema = schema
+        self._registry = registry
+        self._convert = model_of(kind).from_builtins
+        self._deserializer = AvroDeserializer(registry, schema)
+        self._recursive_schema = lru_cache(_WRITERS_MAX)(self._inspect_writer)
+
+    def read(self, data: bytes, schema_id: int) -> Any:
+        if (schema := self._recursive_schema(schema_id)) is not None:
+            # A deep value overflows the stack of the compiled reader, which ends the process.
+            # The reader in Python raises RecursionError.
+            _read_py.schemaless_reader(io.BytesIO(data[5:]), schema)
+        return self._convert(self._deserializer(data))
+
+    def serializer(self, settings: dict[str, Any]) -> AvroSerializer:
+        kept = (*_NATIVE, Decimal) if self._schema else _NATIVE
+        schema = self._schema or json.dumps(derive_schema(self._kind))
+        return AvroSerializer(
+            self._registry, schema, lambda value, _: to_builtins(value, kept), settings
+        )
+
+    def _inspect_writer(self, schema_id: int) -> Any:
+        """The writer's schema if it is recursive, else None. ValueError: it cannot be used."""
+        schema = self._registry.get_schema(schema_id, None, None)
+        if schema.schema_type not in (None, "AVRO"):
+            raise ValueError(f"its schema has the format {schema.schema_type}")
+        named: dict[str, Any] = {}
+        parsed = self._parse(schema, named)
+        shape = _Shape(named)
+        shape.has_bytes(parsed)
+        return parsed if shape.is_recursive else None
+
+    def _parse(self, schema: Any, named: dict[str, Any]) -> Any:
+        for reference in schema.references or ():
+            if reference.name not in named:
+                found = self._registry.get_version(reference.subject, reference.version, True)
+                self._parse(found.schema, named)
+        return parse_schema(json.loads(schema.schema_str), named)
+
+
+class _Shape:
+    """Finds the parts of a schema with which a small value can exhaust the stack or the memory."""
+
+    def __init__(self, named: dict[str, Any]) -> None:
+        self.is_recursive = False
+        self._named = named
+        self._records: dict[str, bool | None] = {}  # None while the record is being visited
+
+    def has_bytes(self, schema: Any) -> bool:
+        """Visit all parts, and return whether a value occupies at least one byte."""
+        match schema:
+            case str() if schema in self._named:
+                return self.has_bytes(self._named[schema])
+            case "null" | {"type": "null"} | {"type": "fixed", "size": 0}:
+                return False
+            case list():
+                for member in schema:
+                    self.has_bytes(member)
+            case {"type": "map", "values": values}:
+                self.has_bytes(values)
+            case {"type": "array", "items": items} if not self.has_bytes(items):
+                raise ValueError("its schema has an array of empty items, which has no size limit")
+            case {"name": name, "fields": fields}:
+                if name not in self._records:
+                    self._records[name] = None
+                    self._records[name] = sum(self.has_bytes(one["type"]) for one in fields) > 0
+                self.is_recursive |= self._records[name] is None
+                return self._records[name] is not False
+        return True

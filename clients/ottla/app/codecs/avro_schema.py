@@ -1,0 +1,126 @@
+"""Derives an Avro schema from a Python type. Pure.
+
+A record has the name of its class and no namespace, so moving the class keeps the schema.
+"""
+
+from __future__ import annotations
+
+import re
+from enum import Enum
+from typing import Any, Final
+
+from msgspec import NODEFAULT
+from msgspec import inspect as nodes
+
+from ottla.app.codecs.models import is_pydantic
+
+_SCALARS: Final[dict[type, Any]] = {
+    nodes.NoneType: "null",
+    nodes.BoolType: "boolean",
+    nodes.IntType: "long",
+    nodes.FloatType: "double",
+    nodes.StrType: "string",
+    nodes.BytesType: "bytes",
+    nodes.ByteArrayType: "bytes",
+    nodes.DecimalType: "string",  # Avro's decimal needs a scale, which the type does not state
+    nodes.TimeDeltaType: "string",
+    nodes.UUIDType: {"type": "string", "logicalType": "uuid"},
+    nodes.DateType: {"type": "int", "logicalType": "date"},
+    nodes.TimeType: {"type": "long", "logicalType": "time-micros"},
+    nodes.DateTimeType: {"type": "long", "logicalType": "timestamp-micros"},
+}
+_DEFAULT_TYPES: Final[dict[type, tuple[str, ...]]] = {
+    type(None): ("null",),
+    bool: ("boolean",),
+    int: ("long", "double"),
+    float: ("double",),
+    str: ("string", "enum"),
+    list: ("array",),
+    dict: ("map",),
+}
+_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_ADVICE: Final = "pass the schema, as in Avro(schema_text)"
+
+
+def derive_schema(kind: Any) -> Any:
+    """The schema as a JSON value. TypeError: a part of the type has no Avro form."""
+    return _schema(nodes.type_info(kind), {}, "the value")
+
+
+def _schema(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
+    if type(node) in _SCALARS:
+        return _SCALARS[type(node)]
+    match node:
+        case nodes.Metadata():
+            return _schema(node.type, named, place)
+        case nodes.UnionType():
+            return [_schema(member, named, place) for member in node.types]
+        case nodes.CollectionType():
+            return {"type": "array", "items": _schema(node.item_type, named, place)}
+        case nodes.DictType():
+            return {"type": "map", "values": _schema(node.value_type, named, place)}
+        case nodes.LiteralType():
+            return _schema(nodes.type_info(type(node.values[0])), named, place)
+        case nodes.EnumType():
+            symbols = [member.value for member in node.cls]
+            if not all(isinstance(one, str) and _NAME.fullmatch(one) for one in symbols):
+                return _schema(nodes.type_info(type(symbols[0])), named, place)
+            enum = {"type": "enum", "name": _name(node.cls), "symbols": symbols}
+            return enum if _is_new(node.cls, named) else enum["name"]
+        case nodes.StructType(array_like=False, tag_field=str(tag)):
+            field = nodes.Field(tag, tag, nodes.type_info(type(node.tag)))
+            return _record(node.cls, (field, *node.fields), named)
+        case nodes.DataclassType() | nodes.TypedDictType() | nodes.StructType(array_like=False):
+            return _record(node.cls, node.fields, named)
+        case nodes.CustomType() if is_pydantic(node.cls):
+            return _record(node.cls, _pydantic_fields(node.cls), named)
+    raise TypeError(f"the type of {place} implies no Avro schema; {_ADVICE}")
+
+
+def _record(cls: Any, fields: tuple[nodes.Field, ...], named: dict[str, Any]) -> Any:
+    name = _name(cls)
+    if not _is_new(cls, named):
+        return name
+    return {"type": "record", "name": name, "fields": [_field(one, named, name) for one in fields]}
+
+
+def _field(field: nodes.Field, named: dict[str, Any], owner: str) -> dict[str, Any]:
+    """A default makes a new field compatible with earlier versions of the schema."""
+    schema = _schema(field.type, named, f"{owner}.{field.name}")
+    result = {"name": field.encode_name, "type": schema}
+    default = field.default.value if isinstance(field.default, Enum) else field.default
+    if field.default_factory in (list, set, dict) or default == ():
+        default = {} if field.default_factory is dict else []
+    for member in schema if isinstance(schema, list) else [schema]:
+        kind = member["type"] if isinstance(member, dict) else "enum" if member in named else member
+        if kind in _DEFAULT_TYPES.get(type(default), ()):
+            if isinstance(schema, list):  # the default of a union belongs to its first member
+                result["type"] = [member, *(one for one in schema if one is not member)]
+            return {**result, "default": default}
+    return result
+
+
+def _pydantic_fields(cls: Any) -> tuple[nodes.Field, ...]:
+    return tuple(
+        nodes.Field(
+            name,
+            field.serialization_alias or name,
+            nodes.type_info(field.annotation),
+            default=field.default,
+            default_factory=field.default_factory or NODEFAULT,
+        )
+        for name, field in cls.model_fields.items()
+    )
+
+
+def _name(cls: Any) -> str:
+    return re.sub(r"[^A-Za-z0-9]", "_", cls.__name__)
+
+
+def _is_new(cls: Any, named: dict[str, Any]) -> bool:
+    """Avro defines a name once, and refers to it afterwards."""
+    name = _name(cls)
+    is_new = name not in named
+    if named.setdefault(name, cls) != cls:
+        raise TypeError(f"two types have the name {name}; rename one, or {_ADVICE}")
+    return is_new

@@ -1,0 +1,116 @@
+"""Values in Confluent's framing::
+
+    byte 0      0
+    bytes 1-4   the id of the writer's schema in the registry, big-endian
+    the rest    Avro, JSON, or the index of a Protobuf message and the message
+
+The module of a format loads when the format is first used, since it needs an extra.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any, Final, Protocol
+
+from ottla.app.codecs.errors import UndecodableError, reason, type_name
+from ottla.app.codecs.formats import Avro, Format, JsonSchema
+from ottla.app.codecs.plain import unencodable, unexpected_tombstone
+from ottla.app.codecs.registry import SchemaPending, SchemaRegistry
+from ottla.core.errors import ConfigError
+
+_PREFIX_BYTES: Final = 5
+_TOPICS_MAX: Final = 10_000
+
+
+class Serde(Protocol):
+    """One type in one format. The methods raise the errors of their libraries."""
+
+    def read(self, data: bytes, schema_id: int) -> Any:
+        """`data` includes the prefix."""
+
+    def serializer(self, settings: dict[str, Any]) -> Callable[[Any, Any], bytes | None]:
+        """A new serializer of confluent-kafka."""
+
+
+class Framed:
+    """ConfigError: an extra or the registry's URL is missing, or the schema is wrong."""
+
+    def __init__(
+        self, kind: Any, is_optional: bool, format: Format, registry: SchemaRegistry
+    ) -> None:
+        self._kind = kind
+        self._is_optional = is_optional
+        self._format = format
+        self._serde = _serde(kind, format, registry)
+        # A serializer remembers only one schema id, so each topic needs its own.
+        self._writer = lru_cache(_TOPICS_MAX)(self._new_writer)
+        registry.open()
+
+    def decode(self, data: bytes | None) -> Any:
+        if data is None:
+            if self._is_optional:
+                return None
+            raise unexpected_tombstone(self._kind)
+        schema_id = int.from_bytes(data[1:_PREFIX_BYTES], signed=True)
+        if len(data) < _PREFIX_BYTES or data[0] != 0 or schema_id < 0:
+            raise UndecodableError(
+                "the value does not begin with a schema id; its producer must use a schema registry"
+            )
+        try:
+            return self._serde.read(data, schema_id)
+        except SchemaPending:
+            raise
+        except Exception as error:
+            raise UndecodableError(
+                f"the value with schema id {schema_id} is not a valid {type_name(self._kind)} "
+                f"in {type(self._format).__name__}: {reason(error)}"
+            ) from error
+
+    def encode(self, value: Any, topic: str) -> bytes | None:
+        try:
+            return self._writer(topic)(value)
+        except SchemaPending:
+            raise
+        except Exception as error:
+            raise unencodable(value, topic, error) from error
+
+    def _new_writer(self, topic: str) -> Callable[[Any], bytes | None]:
+        from confluent_kafka.serialization import MessageField, SerializationContext
+
+        subject = self._format.subject or f"{topic}-value"
+        context = SerializationContext(topic, MessageField.VALUE)
+        serializer = self._serde.serializer(
+            {
+                "auto.register.schemas": self._format.register,
+                "subject.name.strategy": lambda *_: subject,
+            }
+        )
+        return lambda value: serializer(value, context)
+
+
+def _serde(kind: Any, format: Format, registry: SchemaRegistry) -> Serde:
+    extra = "protobuf"
+    try:
+        if isinstance(format, Avro):
+            extra = "avro"
+            from ottla.app.codecs.avro import AvroSerde
+
+            return AvroSerde(kind, format.schema, registry)
+        if isinstance(format, JsonSchema):
+            extra = "json-schema"
+            from ottla.app.codecs.json_schema import JsonSerde
+
+            return JsonSerde(kind, format.schema, registry)
+        from ottla.app.codecs.protobuf import ProtobufSerde
+
+        return ProtobufSerde(kind, registry)
+    except ImportError as error:
+        raise ConfigError(
+            f"{type(format).__name__} needs more packages ({error}); install them with: "
+            f"pip install 'ottla[{extra}]'"
+        ) from error
+    except Exception as error:
+        raise ConfigError(
+            f"cannot use {type(format).__name__} for {type_name(kind)}: {reason(error)}"
+        ) from error
