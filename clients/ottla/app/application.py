@@ -165,16 +165,17 @@ class App:
             raise
         self._is_running = True
 
-    async def stop(self, timeout: float = 20.0) -> None:
+    async def stop(self, timeout: float = 20.0) -> bool:
         """Finish the calls in progress, commit, and disconnect. The app can start again.
 
         Calls that last over `timeout` seconds are cancelled, or abandoned on their threads. Their
         records, and those that wait for a retry, stay for the next member of the group.
+        Return whether all calls ended and were committed.
         """
         self._is_running = False
         runners, self._runners = self._runners or {}, None
         try:
-            await asyncio.gather(*(runner.stop(timeout) for runner in runners.values()))
+            return all(await asyncio.gather(*(one.stop(timeout) for one in runners.values())))
         finally:
             await asyncio.to_thread(self._unlink)
 

@@ -29,8 +29,11 @@ class Runner(Protocol):
     async def start(self) -> None:
         """Begin to handle records in the background. OttlaError: the listener cannot run."""
 
-    async def stop(self, timeout: float) -> None:
-        """Finish the calls in progress and disconnect. Also follows a start that failed."""
+    async def stop(self, timeout: float) -> bool:
+        """Finish the calls in progress, commit and disconnect. Return whether all that succeeded.
+
+        It also follows a start that failed.
+        """
 
     def problem(self) -> str | None:
         """Why the listener cannot work at present. Any thread may ask."""

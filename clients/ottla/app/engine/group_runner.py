@@ -50,14 +50,13 @@ class GroupRunner:
                 ) from error
         self._task = asyncio.create_task(self._supervise(session))
 
-    async def stop(self, timeout: float) -> None:
+    async def stop(self, timeout: float) -> bool:
         task, self._task = self._task, None
         try:
             if task is not None:
                 task.cancel()
                 await asyncio.wait([task])
-            if self._session is not None:
-                await self._session.finish(timeout)
+            return self._session is None or await self._session.finish(timeout)
         finally:
             await self._close()
 

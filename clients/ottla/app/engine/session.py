@@ -75,24 +75,27 @@ class Session:
         for _ in range(self._listener.workers):
             self._spawn(self._workers.work())
 
-    async def finish(self, timeout: float) -> None:
-        """Start no more calls, wait for those in progress, and commit unless the session failed."""
+    async def finish(self, timeout: float) -> bool:
+        """Start no more calls, wait for those in progress, and commit. Return whether all did end."""
         self._start_nothing()
         deadline = asyncio.get_running_loop().time() + timeout
         name = self._listener.name
+        is_finished = True
         try:
             async with asyncio.timeout_at(deadline):
                 await self._workers.finish_revoked()
         except TimeoutError:
+            is_finished = False
             logger.warning("listener %s: handlers still run; their records will be repeated", name)
         if self._member is None or self.failure.done():
-            return
+            return False
         commit = self._spawn(self._outbox.commit())
         seconds = max(deadline - asyncio.get_running_loop().time(), _CLOSE_SECONDS)
         ends: list[asyncio.Future[Any]] = [commit, self.failure]
         await asyncio.wait(ends, timeout=seconds, return_when="FIRST_COMPLETED")
         if not commit.done():
             logger.warning("listener %s: the last commit failed; records will be repeated", name)
+        return is_finished and commit.done()
 
     async def close(self) -> None:
         """Cancel the handlers, and leave the group."""

@@ -31,6 +31,8 @@ _WAITING_SECONDS: Final = 0.000_2
 """A slower handler probably waits. Long runs would lock keys that other workers could serve."""
 _COMPUTING_SECONDS: Final = 0.000_04
 """A faster handler only computes. More threads would only compete for the interpreter."""
+_COMPUTING_RECORDS_MIN: Final = 100
+"""A few fast calls prove nothing: the handler may wait for every tenth record."""
 
 
 class Workers:
@@ -94,7 +96,6 @@ class Workers:
         overdue = time.monotonic() - _OVERDUE_SECONDS
         for run, work in self._active.items():
             if work.started_at < overdue:
-                self._is_computing = False
                 self._shorten(run, work)
         self.wake()
 
@@ -122,8 +123,12 @@ class Workers:
             asyncio.get_running_loop().call_soon(self._next_turn)
         elif now > self._turn_ends_at:
             return None
-        if not self._outbox.has_room or (self._is_computing and self._active):
+        if not self._outbox.has_room:
             return None
+        if self._is_computing and self._active:
+            newest = next(reversed(self._active.values()))
+            if now - newest.started_at < _OVERDUE_SECONDS:
+                return None
         run = self._scheduler.take(self._size, 1000 * now)
         if run is None and not self._active:
             self._on_progress(0)
@@ -138,7 +143,7 @@ class Workers:
         """Leave the run only the record whose call may be in progress."""
         if self._listener.batch is not None or len(run.records) < 2:
             return
-        self._size = 1
+        self._size, self._is_computing = 1, False
         started = len(run.records) - work.withdraw()
         if started:
             self._outbox.add_answers(work.take_outputs_before(run.records[started - 1]))
@@ -151,7 +156,7 @@ class Workers:
         self._outbox.add_answers(work.outputs)
         self._scheduler.settle(run, started - failed, failed)
         if handled := work.settled + started - failed:
-            self._resize(work.seconds / (handled + failed))
+            self._resize(handled + failed, work.seconds)
             for observer in self._services.observers:
                 observer.handled(self._listener, handled, work.seconds)
             self._on_progress(handled)
@@ -172,10 +177,14 @@ class Workers:
         else:
             self._scheduler.retry(run, 1000 * (time.monotonic() + delay))
 
-    def _resize(self, record_seconds: float) -> None:
+    def _resize(self, records: int, seconds: float) -> None:
         if self._listener.batch is not None:
             return
-        self._is_computing = self._threads is not None and record_seconds < _COMPUTING_SECONDS
+        record_seconds = seconds / records
+        if record_seconds > _COMPUTING_SECONDS:
+            self._is_computing = False
+        elif self._threads is not None and records >= _COMPUTING_RECORDS_MIN:
+            self._is_computing = True
         if record_seconds > _WAITING_SECONDS and self._listener.workers > 1:
             self._size = 1
         else:
