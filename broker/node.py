@@ -89,6 +89,7 @@ class Node:
         internal = GrpcServer(
             message_bytes_max=INTERNAL_MESSAGE_BYTES_MAX,
             node_name_required=settings.node_tls.node_name_required,
+            admits=parts.admits_call,
         )
         async with contextlib.AsyncExitStack() as undo:
             lag = LoopLag()

@@ -112,6 +112,11 @@ class Room:
             self._set_full(True, "refused a write and accepts no appends")
         return self.error()
 
+    def retry_now(self) -> None:
+        """Accept appends at once if there is space, even soon after a refused write. OSError."""
+        self._held_until_ms = 0
+        self.note(self.measure())
+
     def error(self) -> DiskFull:
         keeps = f"; ottla.log.min.free.bytes reserves {self.floor:,}" if self.floor else ""
         free = "" if self.free == UNLIMITED else f" ({self.free:,} bytes free{keeps})"

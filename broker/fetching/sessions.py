@@ -208,6 +208,11 @@ class FetchSessionCache:
             self._remove(session_id)
         return FetchContext(session, list(session.partitions.values()), is_full=False)
 
+    def topics(self, session_id: int) -> set[TopicKey]:
+        """The topics that a session fetches. An unknown session has none."""
+        session = self._sessions.get(session_id)
+        return set() if session is None else {topic for topic, _ in session.partitions}
+
     def close(self, session_id: int) -> None:
         """Close a session that its client has not learned of. An unknown id changes nothing."""
         self._remove(session_id)

@@ -163,6 +163,14 @@ class Http2Connection(asyncio.BufferedProtocol):
                 self._flush()
                 transport.close()
 
+    def detach(self) -> asyncio.Transport | None:
+        """Give up the transport, and discard all later output. None if it was given up before.
+
+        The new owner calls `connection_lost`.
+        """
+        transport, self._transport = self._transport, None
+        return transport
+
     # ---- Carrier
 
     @property

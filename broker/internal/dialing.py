@@ -15,6 +15,7 @@ from broker.addresses import Address
 from broker.internal.connection import Http2Connection
 from broker.internal.status import request_headers
 from broker.internal.stream import Http2Stream, StreamClosed
+from controller.reach import REACH
 
 
 @asynccontextmanager
@@ -46,7 +47,10 @@ async def open_call(
     except OSError as error:  # ssl.SSLError is one too
         raise StreamClosed(f"cannot connect to {target}: {error.strerror or error}") from None
     try:
-        stream = connection.open(request_headers(path, target, tls=tls is not None))
+        headers = request_headers(path, target, tls=tls is not None)
+        if REACH.user_agent:
+            headers = (*headers, ("user-agent", REACH.user_agent))
+        stream = connection.open(headers)
         try:
             yield stream
         finally:

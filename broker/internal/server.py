@@ -30,6 +30,8 @@ from broker.internal.stream import Http2Stream, StreamClosed
 logger = logging.getLogger(__name__)
 
 Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
+Admits: TypeAlias = Callable[[Http2Connection, str], bool]
+"""Whether a call with this user agent is served. If not, it receives no response."""
 
 CONNECTIONS_MAX: Final = 1_000
 WINDOW_BYTES: Final = 1024 * 1024
@@ -39,7 +41,14 @@ class GrpcServer:
     """See the module. `message_bytes_max` limits each request and each message of a stream.
     `node_name_required` is the setting internal.ssl.node.name.required."""
 
-    def __init__(self, *, message_bytes_max: int, node_name_required: bool = False) -> None:
+    def __init__(
+        self,
+        *,
+        message_bytes_max: int,
+        node_name_required: bool = False,
+        admits: Admits | None = None,
+    ) -> None:
+        self._admits = admits
         self._message_bytes_max = message_bytes_max
         self._proof = Proof(node_name_required=node_name_required)
         self._generic: list[grpc.GenericRpcHandler] = []
@@ -120,6 +129,8 @@ class GrpcServer:
 
     def _begin(self, connection: Http2Connection, stream: Http2Stream, headers: Headers) -> None:
         fields = dict(headers)
+        if self._admits is not None and not self._admits(connection, fields.get("user-agent", "")):
+            return
         path = fields.get(":path", "")
         if not fields.get("content-type", "").startswith(CONTENT_TYPE):
             connection.send_headers(stream, ((":status", "415"),), end=True)

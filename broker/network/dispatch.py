@@ -17,8 +17,9 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 from struct import Struct
 from time import perf_counter_ns
 from typing import TYPE_CHECKING, Any, Final
@@ -146,6 +147,7 @@ class Dispatcher:
         self._audit = audit
         self._handlers = {int(handler.api_key): handler for handler in handlers}
         self._rows: dict[int, _Row] = {}
+        self._intercepted: dict[int, _Row] = {}  # the original rows
         self._logs_requests = logger.isEnabledFor(logging.DEBUG)
         self.errors = services.errors
         self._authorizer = None if services.authorizer.allows_all else services.authorizer
@@ -156,6 +158,21 @@ class Dispatcher:
         """The connection refused a request, since its client has not authenticated."""
         if self._audit is not None and api_key in self._handlers:
             self._audit.note_refused_login(session, ApiKey(api_key), reason)
+
+    def intercept(
+        self,
+        api_keys: Iterable[int],
+        serve: Callable[[HandlerSpec, BrokerServices, RequestContext, Any], Answer],
+    ) -> None:
+        """Call `serve` in place of the handlers of exactly these APIs, for the faults of tests."""
+        self._rows |= self._intercepted
+        self._intercepted = {
+            key: self._rows.get(key) or self._first_request(key)
+            for key in api_keys
+            if key in self._handlers
+        }
+        for key, row in self._intercepted.items():
+            self._rows[key] = replace(row, spec=replace(row.spec, handle=partial(serve, row.spec)))
 
     def requests(self) -> Iterator[tuple[ApiKey, int, int]]:
         """(API, version, number of requests) of each version that was requested."""
@@ -258,7 +275,7 @@ class Dispatcher:
             exchange.is_counted = True
             if self._audit is not None:
                 self._audit.note_refused(self._services, context, spec, part, code)
-            refusals.append(_error_response(exchange.row, part, version, code, None))
+            refusals.append(error_response(spec, part, version, code, None))
         if request is None:
             return with_refusals(refusals[0], refusals[1:])
         return with_refusals(answer, refusals)
@@ -312,7 +329,7 @@ class Dispatcher:
             )
         self.errors.note(spec.api_key, code)
         exchange.is_counted = True
-        return _error_response(exchange.row, exchange.request, exchange.version, code, message)
+        return error_response(spec, exchange.request, exchange.version, code, message)
 
     def encode(self, exchange: Exchange, out: bytearray) -> list[Part] | None:
         """Append the frame of the response to `out`. If it holds slices of files, return its parts.
@@ -378,18 +395,18 @@ class Dispatcher:
         return parts or None
 
 
-def _error_response(
-    row: _Row, request: Any, version: int, code: ErrorCode, message: str | None
+def error_response(
+    spec: HandlerSpec, request: Any, version: int, code: ErrorCode, message: str | None
 ) -> Answer:
     """The response that reports one error for all of `request`.
 
     Raises CloseConnection if the response has no place for such an error.
     """
-    if row.spec.fail is not None:
-        return row.spec.fail(request, version, code, message)
-    answer = row.response_type()
-    if not row.has_error_code:
-        raise CloseConnection(f"{row.spec.api_key.name} failed with {code.name}: {message or ''}")
+    if spec.fail is not None:
+        return spec.fail(request, version, code, message)
+    answer: Answer = api_spec(spec.api_key).response_type()
+    if not hasattr(answer, "error_code"):
+        raise CloseConnection(f"{spec.api_key.name} failed with {code.name}: {message or ''}")
     answer.error_code = int(code)
     if message is not None and hasattr(answer, "error_message"):
         answer.error_message = message

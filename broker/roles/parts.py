@@ -14,6 +14,7 @@ from ottla.core.clock import SystemClock
 from storage.vfs import OsVfs
 
 if TYPE_CHECKING:
+    from broker.internal.server import Admits
     from broker.roles.broker import RunningBroker
 
 STOPS: Final = "the node is stopping"
@@ -32,6 +33,8 @@ class NodeParts:
         self.certificates: list[Renewed[Any]] = []
         self.on_broker: Callable[[RunningBroker], None] = lambda broker: None
         """Called once, before the broker serves clients."""
+        self.admits_call: Admits | None = None
+        """For the internal listener. Only a test sets it."""
         self._tasks: list[asyncio.Task[None]] = []
 
     def start(self, group: asyncio.TaskGroup, work: Coroutine[Any, Any, None]) -> None:

@@ -14,6 +14,8 @@ from typing import Any
 from broker.roles.parts import NodeParts
 from broker.testing.commands import run_command
 from broker.testing.controlled import ControlledNode
+from broker.testing.disk import Disk
+from broker.testing.network import Callers
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.local.control import KEPT_FILE, LINE_BYTES_MAX, SECONDS_MAX, socket_path
 
@@ -26,7 +28,8 @@ async def controlled(parts: NodeParts, folder: Path) -> AsyncIterator[None]:
 
     ConfigError: `folder` is missing, or other users have access to it.
     """
-    channel = _Channel(ControlledNode(parts, folder))
+    node = ControlledNode(parts, folder)
+    channel = _Channel(node)
     try:
         _check_private(folder)
         server = await asyncio.start_unix_server(
@@ -36,6 +39,8 @@ async def controlled(parts: NodeParts, folder: Path) -> AsyncIterator[None]:
         raise ConfigError(f"--test-control: cannot listen in {folder} ({error})") from None
     with contextlib.closing(server):
         logger.info("a test controls this node through %s", folder)
+        node.state(Disk)
+        node.state(Callers)
         await channel.apply_kept()
         yield
 

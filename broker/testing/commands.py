@@ -17,6 +17,10 @@ from ottla.core.errors import OttlaError
 
 COMMANDS: Final = {
     "identify": "commands:identify",
+    "request_faults": "request_faults:request_faults",
+    "partitions": "network:partitions",
+    "slow_disks": "disk:slow_disks",
+    "full_disks": "disk:full_disks",
 }
 """By name: the module in this room, and the function."""
 

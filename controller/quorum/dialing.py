@@ -13,7 +13,7 @@ from typing import Any
 
 import grpc
 
-from controller.channels import CHANNEL_OPTIONS
+from controller.channels import CHANNEL_OPTIONS, KEEPALIVE_MS, PING_MS_MAX
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum.handshake import (
     HELLO,
@@ -26,6 +26,7 @@ from controller.quorum.handshake import (
 from controller.quorum.messages import Message, encode_message
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
+from controller.reach import REACH
 from controller.upgrades import THIS_RELEASE
 from ottla.core.addresses import Address
 from ottla.core.identifiers import Uuid
@@ -35,6 +36,8 @@ _log = logging.getLogger(__name__)
 QUEUED_BYTES_MAX = 32 << 20  # per voter; beyond it the voter is too slow: a new call begins
 BATCH_BYTES_MAX = 1 << 20
 _LOOK_SECONDS = 0.5
+_SILENT_LOOKS_MAX = (KEEPALIVE_MS + PING_MS_MAX) / 1000 / _LOOK_SECONDS
+"""A call that a test has cut ends when gRPC would end a silent one."""
 _REDIAL_PAUSES_MS = (0, 10, 30)
 """The pause before each attempt to connect. A process that dies may accept connections for a moment
 after its calls have ended."""
@@ -143,10 +146,16 @@ class Peer:
     def is_running(self) -> bool:
         return self._thread.is_alive()
 
+    @property
+    def _is_cut(self) -> bool:
+        return self._peer_id in REACH.cut_ids
+
     def start(self) -> None:
         self._thread.start()
 
     def send(self, message: Message) -> None:
+        if self._is_cut:
+            self._outgoing = None  # this call carries nothing more, and `_connect` ends it
         outgoing = self._outgoing
         if outgoing is not None and not outgoing.put(encode_message(message)):
             self._hang_up()  # a message is lost: only a new call may carry later ones
@@ -187,8 +196,9 @@ class Peer:
             self._address = str(where)
             # Each attempt has its own channel. A channel backs off for up to a second after
             # failures, and a voter that returns would have to wait that long for votes.
-            with self._channel() as channel:
-                self._connect(raft_pb2_grpc.RaftStub(channel), where)
+            if not self._is_cut:
+                with self._channel() as channel:
+                    self._connect(raft_pb2_grpc.RaftStub(channel), where)
             if self._dial.wait(REFUSED_PAUSES * pause if self._refused else pause):
                 # Two voters that refuse each other must not call each other back in an endless
                 # loop.
@@ -233,7 +243,12 @@ class Peer:
         # without waking the thread that waits for its metadata or messages. If this thread waited
         # there, that voter would never be dialed again.
         was_called = False
+        silent_looks = 0
         while not visit.ended.wait(_LOOK_SECONDS):
+            if self._is_cut or (visit.connected and self._outgoing is None):
+                silent_looks += 1
+                if not self._is_cut or silent_looks >= _SILENT_LOOKS_MAX:
+                    break
             if call.done() and not visit.ended.wait(_LOOK_SECONDS):
                 _log.warning("gRPC did not report the end of a call to voter %d", self._peer_id)
                 break
@@ -255,7 +270,7 @@ class Peer:
         """Whether no process listens at that address. The kernel then refuses connections at once.
         A time-out or a missing route proves nothing."""
         for pause_ms in _REDIAL_PAUSES_MS:
-            if self._closing.wait(pause_ms / 1000):
+            if self._closing.wait(pause_ms / 1000) or self._is_cut:
                 break
             try:
                 socket.create_connection(where, _LOOK_SECONDS).close()

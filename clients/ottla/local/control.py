@@ -4,6 +4,7 @@ Only a node with the flag ``--test-control FOLDER`` has the channel. The folder 
 
     1.sock      the Unix socket of node 1
     kept.json   {command: arguments}: the commands that stay in force
+    7.hits      the hits of fault 7 (tally.py)
 
 A connection carries one line of JSON in each direction:
 
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
     from ottla.local.cluster import LocalCluster
     from ottla.local.processes import ProcessIdentity
 
+EXEMPT_CLIENT_ID: Final = "ottla-testing"
+"""Requests with this client id are never failed or delayed."""
 KEPT_FILE: Final = "kept.json"
 LINE_BYTES_MAX: Final = 16 * 1024 * 1024
 SECONDS_MAX: Final = 60.0
@@ -99,6 +102,10 @@ class Control:
         self._paused.pop(node_id, None)
         if self._kept:
             self._exchange([node_id], {})
+
+    def paused(self) -> set[int]:
+        """The nodes that were paused, and not resumed or started since. Any thread may ask."""
+        return {n for n, process in self._paused.copy().items() if self._started.get(n) == process}
 
     def awake(self) -> list[int]:
         """The nodes that run and are not paused."""

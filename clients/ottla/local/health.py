@@ -6,7 +6,7 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from ottla.client import network
@@ -16,6 +16,7 @@ from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.connection import Address
 from ottla.client.errors import AuthenticationError, UnsupportedApiError
 from ottla.client.model import OffsetSpec, TopicDescription
+from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.local.cluster import LocalCluster
@@ -28,11 +29,15 @@ QUORUM_SECONDS_MAX = 2.0
 
 
 def brokers_seen(
-    address: str, timeout_seconds: float = 1.0, security: Security | None = None
+    address: str,
+    timeout_seconds: float = 1.0,
+    security: Security | None = None,
+    client_id: str = "ottla",
 ) -> set[int]:
     """The brokers that the broker at `address` reports to clients. Empty if it does not respond."""
     try:
-        with Admin(address, timeout_seconds=timeout_seconds, security=security) as admin:
+        options = ClientOptions.make(timeout_seconds, security=security)
+        with Admin(address, options=replace(options, client_id=client_id)) as admin:
             return {broker.broker_id for broker in admin.describe_cluster().brokers}
     except OttlaError:
         return set()

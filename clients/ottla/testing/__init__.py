@@ -13,6 +13,8 @@ There is also a pytest fixture, `ottla_cluster`. Both need the server:
 ``pip install "ottla[server]"``.
 """
 
+from ottla.core.errors import ErrorCode
 from ottla.testing.cluster import Cluster
+from ottla.testing.fault import Fault, RequestFault
 
-__all__ = ["Cluster"]
+__all__ = ["Cluster", "ErrorCode", "Fault", "RequestFault"]

@@ -8,26 +8,29 @@ import shutil
 import tempfile
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
 from ottla.client.admin import Admin
+from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.local.cluster import LocalCluster
-from ottla.local.control import Control
+from ottla.local.control import EXEMPT_CLIENT_ID, Control
 from ottla.local.health import brokers_seen
 from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, SettingValue, plan_on_ports
 from ottla.local.ports import free_ports
 from ottla.local.secure_files import CLIENTS
+from ottla.testing.faults import Faults
 
 _START_TRIES_MAX = 3
 _POLL_SECONDS = 0.05
 
 
-class Cluster:
+class Cluster(Faults):
     """A cluster of `brokers` nodes on free loopback ports, in `directory` or in a temporary folder.
 
     Use it in a ``with`` statement. The cluster is ready when the block begins. At the end of the
@@ -59,6 +62,7 @@ class Cluster:
         self._local: LocalCluster | None = None
         self._security: Security | None = None
         self._control = Control(lambda: self._cluster)
+        super().__init__(self._control, lambda: self._cluster.plan)
 
     def __enter__(self) -> Self:
         try:
@@ -81,6 +85,7 @@ class Cluster:
         if self._local is not None:
             self._local.kill_all()
         self._local = None
+        self._forget_faults()
         self._control.close()
         if self._temporary is not None:
             shutil.rmtree(self._temporary, ignore_errors=True)
@@ -192,7 +197,7 @@ class Cluster:
     def wait_serving(self, node_id: int) -> None:
         """Wait until the node answers clients and is a registered, unfenced broker."""
         self._cluster.wait_ready(
-            lambda: node_id in brokers_seen(self.address(node_id), security=self.security),
+            lambda: node_id in self._brokers_seen(node_id),
             self._start_seconds_max,
         )
 
@@ -237,7 +242,16 @@ class Cluster:
         return self._local
 
     def _admin(self) -> Admin:
-        return Admin(self.bootstrap, timeout_seconds=15.0, security=self.security)
+        """A client that faults do not hit. It prefers nodes whose metadata is current."""
+        last = self._control.paused() | self._outdated
+        nodes = sorted(self.node_ids, key=lambda node_id: node_id in last)
+        options = ClientOptions.make(15.0, security=self.security)
+        options = replace(options, client_id=EXEMPT_CLIENT_ID)
+        return Admin(",".join(map(self.address, nodes)), options=options)
+
+    def _brokers_seen(self, node_id: int) -> set[int]:
+        address = self.address(node_id)
+        return brokers_seen(address, security=self.security, client_id=EXEMPT_CLIENT_ID)
 
     def _start(self) -> None:
         if self._directory is not None and (found := LocalCluster.load(self._directory)):
@@ -274,7 +288,7 @@ class Cluster:
 
         def is_ready() -> bool:
             for node_id in sorted(waiting):
-                if brokers_seen(self.address(node_id), security=self.security) != everyone:
+                if self._brokers_seen(node_id) != everyone:
                     return False
                 waiting.discard(node_id)
             return True
