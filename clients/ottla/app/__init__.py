@@ -14,7 +14,7 @@ This package needs the extra ``ottla[app]``.
 try:
     from ottla.app.application import App
 except ModuleNotFoundError as error:
-    if error.name not in ("confluent_kafka", "msgspec"):
+    if error.name not in ("confluent_kafka", "msgspec", "prometheus_client"):
         raise
     raise ModuleNotFoundError(
         f"ottla.app needs {error.name}; install it with: pip install 'ottla[app]'", name=error.name

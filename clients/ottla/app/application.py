@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import contextmanager, nullcontext
-from typing import Any, Final, Self, TypeVar
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from ottla.app.calls import ANY_PARTITION, current_stage
 from ottla.app.codecs import Format, SchemaPending, SchemaRegistry, encode
@@ -20,8 +20,17 @@ from ottla.app.observer import Observer, Tracer
 from ottla.app.records import Headers, Key, Sent, header_list, key_bytes
 from ottla.app.runner import Runner, Services
 from ottla.app.sender import Sender
+from ottla.app.serving.log import LogFormat, LogLevel, set_up_log
+from ottla.app.serving.metrics import Metrics
+from ottla.app.serving.process import run_process
+from ottla.app.serving.tracing import configured_tracer
 from ottla.app.topics import check_cluster
+from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, OttlaError
+
+if TYPE_CHECKING:
+    from ottla.app.testing import Run
+    from ottla.testing import Cluster
 
 Handler = TypeVar("Handler", bound=Callable[..., Any])
 
@@ -52,7 +61,8 @@ class App:
         self.bootstrap = bootstrap
         self.config: dict[str, Any] = dict(config or {})
         self.listeners: list[Listener] = []
-        self.observers: list[Observer] = []
+        self._metrics = Metrics(name)
+        self.observers: list[Observer] = [self._metrics]
         self.tracer: Tracer | None = None
         self._registry = SchemaRegistry(schema_registry)
         self._lock = threading.Lock()
@@ -152,6 +162,7 @@ class App:
         """
         self._check_stopped("start it")
         connection, sender = self._linked()
+        self.tracer = self.tracer or configured_tracer(self.name)
         services = Services(connection, sender, self._registry, self.observers, self.tracer)
         runners = self._runners = {one: _runner(one, services) for one in self.listeners}
         try:
@@ -185,6 +196,42 @@ class App:
 
     async def __aexit__(self, *_: object) -> None:
         await self.stop()
+
+    def run(
+        self,
+        *,
+        stop_timeout: float = 20.0,
+        metrics_port: int | None = None,
+        metrics_host: str = "127.0.0.1",
+        log_level: LogLevel = "info",
+        log_format: LogFormat = "text",
+    ) -> None:
+        """Run until SIGTERM or Ctrl-C, then `stop`. `metrics_port` serves /metrics and /health.
+
+        The process exits with 1 if the app cannot start, and with 3 if the stop leaves records
+        unfinished. The options of the log apply unless the program has configured logging.
+        """
+        set_up_log(log_level, log_format)
+        status = None if metrics_port is None else Address(metrics_host, metrics_port)
+        run_process(self, stop_timeout, status)
+
+    @asynccontextmanager
+    async def lifespan(self, _: object = None, /) -> AsyncIterator[None]:
+        """Run beside a web application: ``FastAPI(lifespan=app.lifespan)``, or Starlette's.
+
+        An app that runs already, as inside `on`, is neither started nor stopped.
+        """
+        async with nullcontext() if self._is_running else self:
+            yield
+
+    def on(self, cluster: Cluster, *, real_delays: bool = False) -> AbstractContextManager[Run]:
+        """Run on a test cluster during a ``with`` block, in a thread. Missing topics are created.
+
+        Retries follow at once, unless `real_delays` is set.
+        """
+        from ottla.app.testing.hosting import hosted
+
+        return hosted(self, cluster, self._registry, real_delays)
 
     def healthy(self) -> bool:
         """Whether the app runs, and all its listeners can work. Failing records do not count."""
@@ -223,6 +270,7 @@ class App:
                 f"the listeners {other.name} and {listener.name} {fault}; pass group= to one"
             )
         self.listeners.append(listener)
+        self._metrics.declare(listener)
 
     def _check_stopped(self, action: str) -> None:
         if self._runners is not None:
@@ -265,6 +313,7 @@ class App:
         if partition is not None and not (type(partition) is int and 0 <= partition < 2**31):
             raise SendError(f"the topic {topic} has no partition {partition!r}")
         raw_key, pairs, stage = key_bytes(key), header_list(headers), current_stage.get()
+        self.tracer = self.tracer or configured_tracer(self.name)
         with nullcontext() if self.tracer is None else self.tracer.sending(topic, pairs):
             if stage is not None and stage.listener in self.listeners:
                 if stage.source is None:

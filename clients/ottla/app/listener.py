@@ -70,14 +70,18 @@ class Listener:
 
     def answer(self) -> Any:
         """The annotation of one answer if it names a format. Else Any: the value decides."""
+        annotation = self.returned()
+        return annotation if _is_annotated(annotation) else Any
+
+    def returned(self) -> Any:
+        """The annotation of one answer. Any: there is none."""
         annotation = inspect.signature(self.function).return_annotation
         if self.to is None or annotation is inspect.Signature.empty:
             return Any
         annotation = self._resolved(annotation)
         if self.batch is not None:
             annotation = _inside(annotation, (list, Sequence))
-        annotation = _inside(annotation, (Answer,))
-        return annotation if _is_annotated(annotation) else Any
+        return _inside(annotation, (Answer,))
 
     def _resolved(self, annotation: object) -> Any:
         function = inspect.unwrap(getattr(self.function, "func", self.function))

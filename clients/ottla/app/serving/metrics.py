@@ -1,0 +1,56 @@
+"""The metrics of applications, in the default registry of prometheus-client.
+
+Listeners report sums over many records, so a record costs no call here.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from prometheus_client import Counter
+
+from ottla.app.observer import Observer
+
+if TYPE_CHECKING:
+    from ottla.app.listener import Listener
+
+TOPICS_MAX: Final = 1_000
+"""Further topics share the label `OTHER_TOPICS`, since records can decide where an app sends."""
+OTHER_TOPICS: Final = "(other)"
+
+_LABELS: Final = ("app", "listener")
+_HANDLED = Counter("ottla_app_handled_records", "Records for which the handler succeeded.", _LABELS)
+_SECONDS = Counter("ottla_app_handler_seconds", "Time in handlers that succeeded.", _LABELS)
+_FAILED = Counter("ottla_app_failed_attempts", "Failed attempts at a record.", _LABELS)
+_DEAD = Counter("ottla_app_dead_letter_records", "Acknowledged dead letters.", _LABELS)
+_SENT = Counter("ottla_app_sent_records", "Acknowledged answers and sends.", ("app", "topic"))
+
+
+class Metrics(Observer):
+    """Counts for the application with the name `app`."""
+
+    def __init__(self, app: str) -> None:
+        self._app = app
+        self._sent: dict[str, Counter] = {}
+
+    def declare(self, listener: Listener) -> None:
+        """Export zeros: Prometheus cannot see the increase with which a series begins."""
+        for counter in (_HANDLED, _SECONDS, _FAILED, _DEAD):
+            counter.labels(self._app, listener.name)
+
+    def handled(self, listener: Listener, records: int, seconds: float) -> None:
+        _HANDLED.labels(self._app, listener.name).inc(records)
+        _SECONDS.labels(self._app, listener.name).inc(seconds)
+
+    def failed(self, listener: Listener, error: BaseException, will_retry: bool) -> None:
+        _FAILED.labels(self._app, listener.name).inc()
+
+    def dead_lettered(self, listener: Listener, records: int) -> None:
+        _DEAD.labels(self._app, listener.name).inc(records)
+
+    def sent(self, topic: str, records: int) -> None:
+        counter = self._sent.get(topic)
+        if counter is None:
+            label = topic if len(self._sent) < TOPICS_MAX else OTHER_TOPICS
+            counter = self._sent[label] = _SENT.labels(self._app, label)
+        counter.inc(records)

@@ -1,0 +1,152 @@
+"""Runs an application as the main task of a process: signals, the bound of a stop, exit codes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Final
+
+from ottla.app.serving.status_port import status_port
+from ottla.core.addresses import Address
+from ottla.core.errors import ConfigError, OttlaError
+
+if TYPE_CHECKING:
+    from ottla.app.application import App
+
+logger = logging.getLogger("ottla.app")
+
+NOT_STARTED: Final = 1
+UNFINISHED: Final = 3
+INTERRUPTED: Final = 130
+CLOSE_SECONDS_MAX: Final = 8.0
+"""For the last commit and the exit. With the default time-out, a stop fits Kubernetes' 30 s."""
+STOP_SECONDS_MAX: Final = 86_400
+_EXIT_SECONDS_MAX: Final = 1.0
+_HEALTH_SECONDS: Final = 0.5
+
+
+def run_process(app: App, stop_timeout: float, status: Address | None) -> None:
+    """Return after a clean stop. Otherwise raise SystemExit, or end the process."""
+    _check(app, stop_timeout)
+    try:
+        with contextlib.ExitStack() as stack:
+            if status is not None:
+                bound = stack.enter_context(status_port(status, app.healthy))
+                logger.info("serving http://%s/metrics and /health", bound)
+            stop = _Stop(stop_timeout + CLOSE_SECONDS_MAX)
+            with stop.on_signals():
+                is_clean = asyncio.run(_serve(app, stop, stop_timeout))
+    except OttlaError as error:
+        logger.error("%s cannot start: %s", app.name, error)
+        raise SystemExit(NOT_STARTED) from None
+    if not is_clean:
+        raise SystemExit(UNFINISHED)
+
+
+def _check(app: App, stop_timeout: float) -> None:
+    if not app.listeners:
+        raise ConfigError(
+            f"the app {app.name!r} has no listener; declare one with @app.listener, or import the "
+            "module that does"
+        )
+    if not 0 <= stop_timeout <= STOP_SECONDS_MAX:
+        raise ConfigError(f"the stop time-out is 0 to {STOP_SECONDS_MAX} s, not {stop_timeout}")
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        if threading.current_thread() is threading.main_thread():
+            return
+    raise OttlaError("app.run() needs the main thread, and no running loop; use 'async with app:'")
+
+
+async def _serve(app: App, stop: _Stop, stop_timeout: float) -> bool:
+    running = asyncio.create_task(_start_and_watch(app))
+    stop.cancels(running)
+    with contextlib.suppress(asyncio.CancelledError):
+        await running
+    logger.info("%s is stopping; handlers have %g s to finish", app.name, stop_timeout)
+    if await app.stop(stop_timeout):
+        logger.info("%s has stopped", app.name)
+        return True
+    # Python's exit would wait for the thread of an abandoned handler.
+    _after(_EXIT_SECONDS_MAX, lambda: _exit(UNFINISHED, "a handler does not end"))
+    return False
+
+
+async def _start_and_watch(app: App) -> None:
+    logger.info("%s is starting", app.name)
+    await app.start()
+    logger.info("%s is running; Ctrl-C stops it", app.name)
+    was_healthy = True
+    while True:
+        await asyncio.sleep(_HEALTH_SECONDS)
+        problems = app.problems()
+        if problems and was_healthy:
+            logger.warning("%s is not healthy: %s", app.name, "; ".join(problems))
+        elif not problems and not was_healthy:
+            logger.info("%s is healthy again", app.name)
+        was_healthy = not problems
+
+
+class _Stop:
+    """Turns the first signal into a cancellation, and ends the process `seconds_max` later.
+
+    It does not use the loop's signal handlers, since a handler of records may block the loop.
+    """
+
+    def __init__(self, seconds_max: float) -> None:
+        self._seconds_max = seconds_max
+        self._task: asyncio.Task[None] | None = None
+        self._deadline: threading.Timer | None = None
+        self._is_requested = False
+        self._was_interrupted = False
+
+    @contextlib.contextmanager
+    def on_signals(self) -> Iterator[None]:
+        numbers = (signal.SIGINT, signal.SIGTERM)
+        before = {number: signal.signal(number, self._on_signal) for number in numbers}
+        try:
+            yield
+        finally:
+            for number, handler in before.items():
+                signal.signal(number, handler or signal.SIG_DFL)
+            if self._deadline is not None:
+                self._deadline.cancel()
+
+    def cancels(self, task: asyncio.Task[None]) -> None:
+        self._task = task
+        if self._is_requested:
+            task.cancel()
+
+    def _on_signal(self, number: int, _: object) -> None:
+        # Supervisors forward or repeat SIGTERM, so only a second Ctrl-C shortens the stop.
+        if number == signal.SIGINT:
+            if self._was_interrupted:
+                _after(0, lambda: _exit(INTERRUPTED, "Ctrl-C was pressed twice"))
+            self._was_interrupted = True
+        if self._is_requested:
+            return
+        self._is_requested = True
+        self._deadline = _after(self._seconds_max, lambda: _exit(UNFINISHED, "the stop timed out"))
+        if self._task is not None and not self._task.done():
+            self._task.get_loop().call_soon_threadsafe(self._task.cancel)
+
+
+def _after(seconds: float, function: Callable[[], None]) -> threading.Timer:
+    timer = threading.Timer(seconds, function)
+    timer.daemon = True
+    timer.start()
+    return timer
+
+
+def _exit(code: int, reason: str) -> None:
+    _after(_EXIT_SECONDS_MAX, lambda: os._exit(code))  # a full pipe blocks the log
+    logger.error("ending the process: %s; unfinished records will be repeated", reason)
+    sys.stdout.flush()
+    os._exit(code)

@@ -1,0 +1,127 @@
+"""Spans of OpenTelemetry, named by its conventions for messaging and for Kafka.
+
+The context travels in headers, in the format of the program's propagator (default: `traceparent`).
+The span of one record is a child of the sender's span. The span of a batch links to its senders.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
+
+from opentelemetry import context, propagate, trace
+
+from ottla import __version__
+from ottla.app.calls import headers_of
+from ottla.app.codecs import UndecodableError
+
+if TYPE_CHECKING:
+    from confluent_kafka import Message
+
+    from ottla.app.listener import Listener
+    from ottla.app.records import HeaderList
+
+_LINKS_MAX: Final = 128  # the SDK's default limit
+_KEY_BYTES_MAX: Final = 256
+
+
+class Spans:
+    """The `Tracer` of the application with the name `app`."""
+
+    def __init__(self, app: str) -> None:
+        self._app = app
+        self._tracer = trace.get_tracer("ottla.app", __version__)
+
+    @contextmanager
+    def handling(
+        self, listener: Listener, messages: Sequence[Message], attempt: int
+    ) -> Iterator[None]:
+        attributes: dict[str, str | int] = {
+            "messaging.consumer.group.name": listener.group,
+            "ottla.listener": listener.name,
+            "ottla.attempt": attempt,
+        }
+        origins = [_origin(listener, message) for message in messages[:_LINKS_MAX]]
+        senders = [trace.get_current_span(origin).get_span_context() for origin in origins]
+        links = [trace.Link(sender) for sender in senders if sender.is_valid]
+        if listener.batch is None:
+            attributes |= _place(messages[0])
+        else:
+            attributes["messaging.batch.message_count"] = len(messages)
+        topics = {message.topic() for message in messages}
+        topic = topics.pop() if len(topics) == 1 else None
+        # Attaching the context passes its baggage on too.
+        token = context.attach(origins[0] if listener.batch is None else context.Context())
+        try:
+            with self._span("process", trace.SpanKind.CONSUMER, topic, attributes, links):
+                yield
+        finally:
+            context.detach(token)
+
+    @contextmanager
+    def sending(self, topic: str, headers: HeaderList) -> Iterator[None]:
+        with self._span("send", trace.SpanKind.PRODUCER, topic, {}):
+            carrier: dict[str, str] = {}
+            propagate.inject(carrier)
+            # A handler that forwards the headers of its record also forwards an older context.
+            headers[:] = [header for header in headers if header[0] not in carrier]
+            headers.extend((name, value.encode()) for name, value in carrier.items())
+            yield
+
+    @contextmanager
+    def _span(
+        self,
+        operation: str,
+        kind: trace.SpanKind,
+        topic: str | None,
+        attributes: dict[str, str | int],
+        links: Sequence[trace.Link] = (),
+    ) -> Iterator[None]:
+        attributes |= {
+            "messaging.system.name": "kafka",
+            "messaging.system": "kafka",  # for tools that follow earlier conventions
+            "messaging.operation.name": operation,
+            "messaging.operation.type": operation,
+            "messaging.client.id": self._app,
+        }
+        if topic is not None:
+            attributes["messaging.destination.name"] = topic
+        name = operation if topic is None else f"{operation} {topic}"
+        with self._tracer.start_as_current_span(name, None, kind, attributes, links) as span:
+            try:
+                yield
+            except Exception as error:
+                span.set_attribute("error.type", type(error).__qualname__)
+                raise
+
+
+def _origin(listener: Listener, message: Message) -> context.Context:
+    """The sender's context. It is empty if the headers have none, or a damaged one."""
+    try:
+        carrier = {
+            name: value.decode("utf-8", "replace")
+            for name, value in headers_of(message)
+            if value is not None
+        }
+        return propagate.extract(carrier, context.Context())
+    except UndecodableError:
+        _, wants_record = listener.parameter()
+        if wants_record:  # as without tracing
+            raise
+        return context.Context()
+    except Exception:  # any producer writes headers, and tracing must not fail a record
+        return context.Context()
+
+
+def _place(message: Message) -> dict[str, str | int]:
+    attributes: dict[str, str | int] = {
+        "messaging.destination.partition.id": str(message.partition()),
+        "kafka.offset": message.offset() or 0,
+    }
+    if (key := message.key()) is not None:
+        text = key[:_KEY_BYTES_MAX].decode("utf-8", "backslashreplace")
+        attributes["kafka.message.key"] = text
+    if message.value() is None:
+        attributes["kafka.message.tombstone"] = True
+    return attributes

@@ -1,0 +1,5 @@
+"""Tests listeners on real brokers: ``with app.on(cluster) as run``."""
+
+from ottla.app.testing.run import DeadLetter, Run
+
+__all__ = ["DeadLetter", "Run"]

@@ -1,0 +1,82 @@
+"""Records what the listeners do during a test, to explain a time-out."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import sys
+import threading
+import traceback
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from types import FrameType
+
+from ottla.app.listener import Listener
+from ottla.app.observer import Observer
+
+
+class Journal(Observer):
+    def __init__(self) -> None:
+        self.last_error: BaseException | None = None
+        self._lock = threading.Lock()
+        self._handled: Counter[Listener] = Counter()
+        self._failed: Counter[Listener] = Counter()
+        self._dead: Counter[Listener] = Counter()
+        self._sent: Counter[str] = Counter()
+        self._failures: dict[Listener, tuple[BaseException, bool]] = {}
+
+    def handled(self, listener: Listener, records: int, seconds: float) -> None:
+        with self._lock:
+            self._handled[listener] += records
+
+    def failed(self, listener: Listener, error: BaseException, will_retry: bool) -> None:
+        with self._lock:
+            self._failed[listener] += 1
+            self._failures[listener] = error, will_retry
+            self.last_error = error
+
+    def dead_lettered(self, listener: Listener, records: int) -> None:
+        with self._lock:
+            self._dead[listener] += records
+
+    def sent(self, topic: str, records: int) -> None:
+        with self._lock:
+            self._sent[topic] += records
+
+    def lines(self, listeners: Sequence[Listener], loop: asyncio.AbstractEventLoop) -> list[str]:
+        """What each listener did, and where its handler is running."""
+        frames = list(_frames(loop))
+        with self._lock:
+            lines = [line for one in listeners for line in self._about(one, frames)]
+            return [*lines, f"the app sent {by_topic(self._sent)}"]
+
+    def _about(self, listener: Listener, frames: list[FrameType]) -> Iterator[str]:
+        yield (
+            f"listener {listener.name} ({', '.join(listener.topics)}): "
+            f"handled {self._handled[listener]}, failed attempts {self._failed[listener]}, "
+            f"dead letters {self._dead[listener]}"
+        )
+        if listener in self._failures:
+            error, will_retry = self._failures[listener]
+            yield f"  last failure: {error!r:.1000}{', with a retry left' if will_retry else ''}"
+        code = getattr(inspect.unwrap(listener.function), "__code__", None)
+        places = {
+            f"{one.f_code.co_filename}:{one.f_lineno}" for one in frames if one.f_code is code
+        }
+        for place in sorted(places):
+            yield f"  still running at {place}"
+
+
+def by_topic(records: Counter[str]) -> str:
+    """As in "2 to orders, 1 to refunds"."""
+    return ", ".join(f"{count} to {topic}" for topic, count in (+records).items()) or "nothing"
+
+
+def _frames(loop: asyncio.AbstractEventLoop) -> Iterator[FrameType]:
+    for innermost in sys._current_frames().values():
+        yield from (frame for frame, _ in traceback.walk_stack(innermost))
+    for task in asyncio.all_tasks(loop):
+        awaited: object = task.get_coro()
+        while inspect.iscoroutine(awaited) and (frame := awaited.cr_frame) is not None:
+            yield frame
+            awaited = awaited.cr_await

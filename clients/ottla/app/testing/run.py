@@ -1,0 +1,189 @@
+"""What a test does with a running application: it sends records and reads the results."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
+
+from ottla.app.codecs import (
+    Format,
+    SchemaPending,
+    SchemaRegistry,
+    UndecodableError,
+    codec_for,
+    encode,
+)
+from ottla.app.errors import describe_key
+from ottla.app.listener import Listener
+from ottla.app.records import Headers, Key, Record, Sent, header_list, key_bytes
+from ottla.app.sender import Sender
+from ottla.app.testing.journal import Journal, by_topic
+from ottla.app.testing.topics import POLL_SECONDS, Topics
+from ottla.client.fetcher import ConsumerRecord
+from ottla.core.errors import OttlaError
+from ottla.dead_letters.failure import Failure, read_failure
+
+if TYPE_CHECKING:
+    from ottla.app.application import App
+
+T = TypeVar("T")
+
+TIMEOUT_SECONDS: Final = 10.0
+
+
+@dataclass(frozen=True, slots=True)
+class DeadLetter:
+    """The value is not decoded, since decoding may be what failed."""
+
+    value: bytes | None
+    key: str | None
+    failure: Failure
+    """The origin of the record, and the `exception`, `message` and `stacktrace`."""
+
+
+class Run:
+    """`App.on` yields it. Methods block, and their TimeoutError reports what the listeners did."""
+
+    def __init__(
+        self,
+        app: App,
+        registry: SchemaRegistry,
+        sender: Sender,
+        topics: Topics,
+        journal: Journal,
+        loop: asyncio.AbstractEventLoop,
+    ) -> None:
+        self._app = app
+        self._registry = registry
+        self._sender = sender
+        self._topics = topics
+        self._journal = journal
+        self._loop = loop
+        self._sent: Counter[str] = Counter()
+        self._last_offsets: dict[tuple[str, int], int] = {}
+        self._has_ended = False
+
+    def send(
+        self,
+        topic: str,
+        value: object,
+        *,
+        key: Key = None,
+        headers: Headers | None = None,
+        partition: int | None = None,
+        format: Format | None = None,
+    ) -> Sent:
+        """Send a record, by default in the format of the topic's listener. Bytes stay unchanged."""
+        self._check_running()
+        if format is None and not isinstance(value, bytes) and (readers := self._readers(topic)):
+            format = codec_for(readers[0].parameter()[0], self._registry).format
+        data = _with_schema(lambda: encode(value, topic, format, self._registry))
+        future = self._sender.send(topic, data, key_bytes(key), header_list(headers), partition)
+        sent = future.result()
+        self._sent[topic] += 1
+        self._last_offsets[topic, sent.partition or 0] = sent.offset or 0
+        return sent
+
+    @overload
+    def next(self, topic: str, kind: type[T], *, timeout: float = ...) -> Record[T]: ...
+    @overload
+    def next(self, topic: str, kind: object = None, *, timeout: float = ...) -> Record[Any]: ...
+    def next(
+        self, topic: str, kind: object = None, *, timeout: float = TIMEOUT_SECONDS
+    ) -> Record[Any]:
+        """The next committed record that was written to `topic` after the run began.
+
+        The value has the type `kind`. The default is the annotation of the listener that writes or
+        reads the topic, else bytes. A tombstone has the value None.
+        """
+        __tracebackhide__ = True  # pytest then shows the line of the test
+        decode = codec_for(self._kind(topic) if kind is None else kind, self._registry).decode
+        raw = self._next(topic, timeout)
+        try:
+            value = None if raw.value is None else _with_schema(lambda: decode(raw.value))
+        except UndecodableError as error:
+            raise UndecodableError(
+                f"topic {topic}, partition {raw.partition}, offset {raw.offset}, "
+                f"{describe_key(raw.key)}, value {raw.value!r:.200}: {error}"
+            ) from None
+        headers = dict(raw.headers)
+        return Record(value, _key(raw), headers, topic, raw.partition, raw.offset, raw.timestamp)
+
+    def dead_letter(self, topic: str, *, timeout: float = TIMEOUT_SECONDS) -> DeadLetter:
+        """The next dead letter. `topic` is the topic of a listener, or its dead letter topic."""
+        __tracebackhide__ = True
+        listeners = self._app.listeners
+        known = {one.dead_letter_topic(name) for one in listeners for name in one.topics}
+        found = known & {topic} or {one.dead_letter_topic(topic) for one in self._readers(topic)}
+        if len(found) != 1:
+            raise OttlaError(f"name one of the dead letter topics {sorted(known)}, not {topic!r}")
+        raw = self._next(found.pop(), timeout)
+        return DeadLetter(raw.value, _key(raw), read_failure(raw.headers))
+
+    def wait(self, *, timeout: float = TIMEOUT_SECONDS) -> None:
+        """Wait until each record of `send` is handled or is a dead letter, and is committed."""
+        __tracebackhide__ = True
+        self._check_running()
+        deadline = time.monotonic() + timeout
+        for listener in self._app.listeners:
+            while not self._has_finished(listener):
+                if time.monotonic() >= deadline:
+                    raise self._timed_out(f"listener {listener.name} did not finish", timeout)
+                time.sleep(POLL_SECONDS)
+
+    def _has_finished(self, listener: Listener) -> bool:
+        own = {key: last for key, last in self._last_offsets.items() if key[0] in listener.topics}
+        finished = self._topics.finished_below(listener) if own else {}
+        return all(finished.get(key, 0) > last for key, last in own.items())
+
+    def _next(self, topic: str, timeout: float) -> ConsumerRecord:
+        __tracebackhide__ = True
+        self._check_running()
+        if (record := self._topics.next(topic, timeout)) is None:
+            raise self._timed_out(f"no record arrived in {topic}", timeout)
+        return record
+
+    def _timed_out(self, event: str, timeout: float) -> TimeoutError:
+        lines = [
+            f"{event} within {timeout:g} s",
+            f"the test sent {by_topic(self._sent)}",
+            *self._journal.lines(self._app.listeners, self._loop),
+            *(f"not healthy: {problem}" for problem in self._app.problems()),
+        ]
+        error = TimeoutError("\n  ".join(lines))
+        error.__cause__ = self._journal.last_error
+        return error
+
+    def _readers(self, topic: str) -> list[Listener]:
+        return [listener for listener in self._app.listeners if topic in listener.topics]
+
+    def _kind(self, topic: str) -> object:
+        kinds = [listener.returned() for listener in self._app.listeners if listener.to == topic]
+        kinds += [listener.parameter()[0] for listener in self._readers(topic)]
+        return next((kind for kind in kinds if kind not in (Any, None, type(None))), bytes)
+
+    def _end(self) -> None:
+        self._has_ended = True
+
+    def _check_running(self) -> None:
+        if self._has_ended:
+            raise OttlaError("the app has stopped; use the run inside 'with app.on(cluster)'")
+
+
+def _key(record: ConsumerRecord) -> str | None:
+    return None if record.key is None else record.key.decode("utf-8", "surrogateescape")
+
+
+def _with_schema(convert: Callable[[], T]) -> T:
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while True:
+        try:
+            return convert()
+        except SchemaPending as pending:
+            if time.monotonic() >= deadline:
+                raise TimeoutError(str(pending)) from None
+            pending.wait_sync()
