@@ -19,6 +19,11 @@ class Reject(OttlaError):
 class SendError(OttlaError):
     """The cluster did not acknowledge a record. After a time-out it may have stored the record."""
 
+    def __init__(self, text: str, code: int | None = None) -> None:
+        super().__init__(text)
+        self.code = code
+        """The code of confluent-kafka's `KafkaError`, if there is one."""
+
 
 def describe(message: Message) -> str:
     """Topic, partition, offset and key of a record, safe to print."""

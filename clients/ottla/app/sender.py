@@ -5,7 +5,7 @@ from __future__ import annotations
 import atexit
 import threading
 from concurrent.futures import Future
-from typing import Final
+from typing import Any, Final
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
@@ -24,7 +24,8 @@ _DEFAULTS: Final = {
 class Sender:
     """Connects at the first send, and again after `close` or a fatal error of the producer."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: Connection, settings: dict[str, Any] | None = None) -> None:
+        self._settings = {**_DEFAULTS, **connection.producer(), **(settings or {})}
         self._connection = connection
         self._lock = threading.Lock()
         self._producer: Producer | None = None
@@ -42,9 +43,9 @@ class Sender:
         future: Future[Sent] = Future()
         future.set_running_or_notify_cancel()  # a queued record cannot be taken back
 
-        def fail(reason: str) -> None:
+        def fail(reason: str, code: int | None = None) -> None:
             place = f"topic {topic} ({describe_key(key)}) at {self._connection.bootstrap}"
-            future.set_exception(SendError(f"cannot send to {place}: {reason}"))
+            future.set_exception(SendError(f"cannot send to {place}: {reason}", code))
 
         def report(error: KafkaError | None, message: Message) -> None:
             if error is None:
@@ -52,7 +53,7 @@ class Sender:
             elif error.code() == KafkaError._MSG_TIMED_OUT:
                 fail("no broker acknowledged the record in time; check that the cluster runs")
             else:
-                fail(error.str())
+                fail(error.str(), error.code())
 
         index = -1 if partition is None else partition
         with self._lock:
@@ -61,7 +62,7 @@ class Sender:
             except BufferError:
                 fail("too many records wait for the cluster; await earlier sends first")
             except KafkaException as error:
-                fail(error.args[0].str())
+                fail(error.args[0].str(), error.args[0].code())
         return future
 
     def close(self, timeout: float = 5.0) -> None:
@@ -79,7 +80,7 @@ class Sender:
     def _connected(self) -> Producer:
         if self._producer is None:
             try:
-                self._producer = Producer({**_DEFAULTS, **self._connection.producer()})
+                self._producer = Producer(self._settings)
             except KafkaException as error:
                 raise ConfigError(f"config is wrong: {error.args[0].str()}") from None
             self._thread = threading.Thread(

@@ -1,0 +1,261 @@
+"""Finishes the records of one poll while their locks last."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections import OrderedDict, deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
+from typing import Final
+
+from ottla.app.calls import Caller, Work, sources_of
+from ottla.app.codecs import SchemaPending
+from ottla.app.failures import report_failure, retry_delay
+from ottla.app.listener import Listener
+from ottla.app.queues.jobs import Job
+from ottla.app.queues.member import Member
+from ottla.app.queues.writes import Writes
+from ottla.app.runner import Services
+from ottla.core.errors import OttlaError
+
+_WRITES_MAX: Final = 100
+"""How many writes start in one step of the loop."""
+_UNCONFIRMED_MAX: Final = 50_000
+
+
+class DeliveryLimitError(OttlaError):
+    """The error in the dead letter of a record that no process could finish."""
+
+
+class Workplace:
+    """What all deliveries of a listener share."""
+
+    def __init__(self, listener: Listener, services: Services) -> None:
+        self.listener = listener
+        self.services = services
+        self.caller = Caller(listener, services)
+        self.writes = Writes(listener, services)
+        self.workers = asyncio.Semaphore(listener.workers)
+        self.threads = ThreadPoolExecutor(listener.workers, "ottla-worker")
+        self.trial = asyncio.Lock()
+        """Locked while records run that may end the process."""
+        self.unconfirmed: OrderedDict[object, None] = OrderedDict()
+        """Finished records that the broker may deliver again."""
+
+
+class Delivery:
+    """Lives on the loop."""
+
+    def __init__(self, place: Workplace, member: Member, jobs: list[Job]) -> None:
+        self._place = place
+        self._member = member
+        self._jobs = jobs
+        self._limits = member.group.limits
+        self._loop = asyncio.get_running_loop()
+        self._arrived_at = self._loop.time()
+        self._arrived_timestamp_ms = 1000 * time.time()
+        self._is_closing = False
+        self._waits: set[asyncio.Timeout] = set()
+        self._works: set[Work] = set()
+        self._finished: list[Job] = []
+        self._accepting = asyncio.Lock()
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether the locks have expired, or are about to."""
+        return self._loop.time() > self._arrived_at + 0.8 * self._limits.lock_seconds
+
+    def close(self) -> None:
+        """Start no further call, and postpone the records that wait, also for a schema."""
+        self._is_closing = True
+        for work in self._works:
+            work.is_revoked = True
+        for wait in self._waits:
+            if not wait.expired():
+                wait.reschedule(0)
+
+    async def run(self) -> None:
+        """Return when all records are accepted."""
+        timer = self._loop.call_later(self._limits.lock_seconds / 4, self.close)
+        try:
+            jobs = await self._sort_out()
+            suspect_count = max(2, self._limits.spent_count - 2)
+            if any(job.delivery_count >= suspect_count for job in jobs):
+                await self._try_suspects(jobs)
+            else:
+                await self._dispatch(jobs)
+        finally:
+            timer.cancel()
+
+    async def _sort_out(self) -> list[Job]:
+        """Finish the jobs that need no call, and return the others."""
+        known, hopeless, others = [], [], []
+        for job in self._jobs:
+            if self._place.unconfirmed and job.identity in self._place.unconfirmed:
+                del self._place.unconfirmed[job.identity]
+                known.append(job)
+            elif job.fault is not None or job.delivery_count >= self._limits.spent_count:
+                hopeless.append(job)
+            else:
+                others.append(job)
+        await self._accept(known)
+        await self._finish(hopeless, self._give_up)
+        return others
+
+    async def _try_suspects(self, jobs: list[Job]) -> None:
+        """Keep a record that ends the process from using up the deliveries of other records.
+
+        Suspects run one at a time, so that record is the first of its next delivery. Before the
+        last try the others are postponed, since a copy has a new delivery count.
+        """
+        if self._place.trial.locked():
+            await self._postpone(jobs)
+            return
+        async with self._place.trial:
+            is_last = any(job.delivery_count + 1 >= self._limits.spent_count for job in jobs)
+            tried = 1 if is_last else _WRITES_MAX
+            await self._postpone(jobs[tried:])
+            for job in jobs[:tried]:
+                await self._dispatch([job])
+
+    async def _dispatch(self, jobs: list[Job]) -> None:
+        waiting = deque(sorted(jobs, key=self._ready_at))
+        async with asyncio.TaskGroup() as tasks:
+            while waiting and await self._wait_until_ready(waiting[0]):
+                if not _is_due(waiting[0]):
+                    tasks.create_task(self._postpone([waiting.popleft()]))
+                elif await self._reserve_worker(waiting[0]):
+                    batch = self._take_batch(waiting)
+                    call = tasks.create_task(self._call(batch))
+                    call.add_done_callback(lambda _: self._place.workers.release())
+                    tasks.create_task(self._conclude(batch, call))
+                else:
+                    break
+            await self._postpone(list(waiting))
+
+    def _ready_at(self, job: Job) -> float:
+        """The clock of the process that wrote a copy may differ, so the wait has its own bound."""
+        if not job.progress.due_timestamp_ms:
+            return self._arrived_at
+        wait_ms = job.ready_timestamp_ms(self._limits) - self._arrived_timestamp_ms
+        return self._arrived_at + min(max(0.0, wait_ms / 1000 + 0.005), self._limits.hold_seconds)
+
+    async def _wait_until_ready(self, job: Job) -> bool:
+        if not self._is_closing and (ready_at := self._ready_at(job)) > self._loop.time():
+            async with self._until(ready_at):
+                await self._loop.create_future()
+        return not self._is_closing
+
+    async def _reserve_worker(self, job: Job) -> bool:
+        async with self._until(self._ready_at(job) + self._limits.start_seconds):
+            return await self._place.workers.acquire()
+        return False
+
+    @contextlib.asynccontextmanager
+    async def _until(self, deadline: float) -> AsyncIterator[None]:
+        """Leave the block at the deadline, or at `close`."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline) as wait:
+                self._waits.add(wait)
+                try:
+                    yield
+                finally:
+                    self._waits.remove(wait)
+
+    def _take_batch(self, waiting: deque[Job]) -> list[Job]:
+        batch = [waiting.popleft()]
+        while (
+            waiting
+            and len(batch) < (self._place.listener.batch or 1)
+            and waiting[0].shares_batch_with(batch[0])
+            and _is_due(waiting[0])
+        ):
+            batch.append(waiting.popleft())
+        return batch
+
+    async def _call(self, jobs: list[Job]) -> Work:
+        place = self._place
+        work = Work([job.original for job in jobs], jobs[0].progress.attempt)
+        work.is_revoked = self._is_closing
+        self._works.add(work)
+        if place.listener.is_async:
+            await place.caller.call_async(work)
+        else:
+            await self._loop.run_in_executor(
+                place.threads, copy_context().run, place.caller.call_blocking, work
+            )
+        self._works.remove(work)
+        return work
+
+    async def _conclude(self, jobs: list[Job], call: Awaitable[Work]) -> None:
+        work = await call
+        if work.error is None:
+            await self._succeed(jobs, work)
+        elif isinstance(work.error, SchemaPending):
+            await self._postpone(jobs)
+        elif len(jobs) > 1:
+            for job in jobs:
+                job.progress.is_alone = True
+            await self._dispatch(jobs)
+        else:
+            await self._fail(jobs[0], work.error)
+
+    async def _succeed(self, jobs: list[Job], work: Work) -> None:
+        place = self._place
+        for observer in place.services.observers:
+            observer.handled(place.listener, len(jobs), work.seconds)
+        unrefused = {id(job.original): job for job in jobs}
+        for start in range(0, len(work.outputs), _WRITES_MAX):
+            outputs = work.outputs[start : start + _WRITES_MAX]
+            refusals = await asyncio.gather(*map(place.writes.answer, outputs))
+            for output, refusal in zip(outputs, refusals, strict=True):
+                if refusal is not None:
+                    for key in unrefused.keys() & set(map(id, sources_of(output))):
+                        await place.writes.dead_letter(unrefused.pop(key), refusal)
+        await self._accept(jobs)
+
+    async def _fail(self, job: Job, error: BaseException) -> None:
+        place = self._place
+        if (delay := retry_delay(place.listener, error, job.progress.attempt)) is None:
+            await place.writes.dead_letter(job, error)
+        else:
+            report_failure(place.listener, place.services, job.original, error, delay)
+            job.progress.attempt += 1
+            job.progress.is_alone = True
+            job.progress.due_timestamp_ms = int(1000 * (time.time() + delay)) + 1
+            await place.writes.copy(job)
+        await self._accept([job])
+
+    async def _give_up(self, job: Job) -> None:
+        error = job.fault or DeliveryLimitError(
+            f"{job.delivery_count - 1} deliveries ended without a result: the process died, or "
+            f"needed longer than the lock of {self._limits.lock_seconds:g} s"
+        )
+        await self._place.writes.dead_letter(job, error)
+
+    async def _postpone(self, jobs: list[Job]) -> None:
+        await self._finish(jobs, self._place.writes.copy)
+
+    async def _finish(self, jobs: list[Job], write: Callable[[Job], Awaitable[None]]) -> None:
+        for start in range(0, len(jobs), _WRITES_MAX):
+            part = jobs[start : start + _WRITES_MAX]
+            await asyncio.gather(*map(write, part))
+            await self._accept(part)
+
+    async def _accept(self, jobs: Sequence[Job]) -> None:
+        """Jobs that finish during one request to the broker share the next request."""
+        unconfirmed = self._place.unconfirmed
+        self._finished += jobs
+        async with self._accepting:
+            finished, self._finished = self._finished, []
+            for job in await self._member.accept(finished) if finished else ():
+                unconfirmed[job.identity] = None
+                if len(unconfirmed) > _UNCONFIRMED_MAX:
+                    unconfirmed.popitem(last=False)
+
+
+def _is_due(job: Job) -> bool:
+    return job.progress.due_timestamp_ms <= 1000 * time.time()

@@ -1,0 +1,140 @@
+"""A delivered record, its copy in the retry topic, and the limits that its group implies. Pure.
+
+A copy has the key, value and headers of the record. Its last header, `ottla_retry`, is the
+`Progress` as JSON.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from dataclasses import dataclass
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+from confluent_kafka import Message
+
+from ottla.app.calls import headers_of
+from ottla.app.codecs import UndecodableError
+from ottla.app.listener import is_topic_name
+from ottla.app.records import HeaderList
+
+_HEADER: Final = "ottla_retry"
+_Long = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The settings of a share group. The times count from the arrival of a delivery."""
+
+    lock_seconds: float
+    deliveries_max: int
+
+    @property
+    def hold_seconds(self) -> float:
+        """How long a copy may wait for its time. It delays the copies behind it."""
+        return min(10.0, self.lock_seconds / 6)
+
+    @property
+    def start_seconds(self) -> float:
+        """How much longer a record may wait for a worker."""
+        return min(2.0, self.lock_seconds / 12)
+
+    @property
+    def spent_count(self) -> int:
+        """The delivery that makes a dead letter. One more remains, in case that write fails."""
+        return max(2, self.deliveries_max - 1)
+
+
+class Progress(msgspec.Struct):
+    """Where a record is in its own topic, and what has happened to it."""
+
+    partition: Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
+    offset: _Long
+    timestamp: tuple[Literal[0, 1, 2], _Long]
+    attempt: Annotated[int, msgspec.Meta(ge=1)] = 1
+    is_alone: bool = False
+    """Its batch has failed, so it is passed without other records."""
+    copied_timestamp_ms: _Long = 0
+    due_timestamp_ms: _Long = 0
+
+
+@dataclass(slots=True, eq=False)
+class Job:
+    """One delivery of a record or of a copy."""
+
+    delivered: Any
+    original: Message
+    """The record as handlers and dead letters see it."""
+    progress: Progress
+    fault: UndecodableError | None = None
+
+    @property
+    def delivery_count(self) -> int:
+        return int(self.delivered.delivery_count() or 1)
+
+    @property
+    def identity(self) -> tuple[object, ...]:
+        """The timestamp distinguishes a topic from an earlier one of the same name."""
+        one = self.delivered
+        return one.topic(), one.partition(), one.offset(), one.timestamp()
+
+    def ready_timestamp_ms(self, limits: Limits) -> float:
+        """When the job starts, or is copied again because its time has not come."""
+        held_until = self.progress.copied_timestamp_ms + 1000 * limits.hold_seconds
+        return min(self.progress.due_timestamp_ms, held_until)
+
+    def shares_batch_with(self, other: Job) -> bool:
+        mine, theirs = self.progress, other.progress
+        return (
+            not (mine.is_alone or theirs.is_alone)
+            and (mine.partition, mine.attempt) == (theirs.partition, theirs.attempt)
+            and self.original.topic() == other.original.topic()
+        )
+
+    def copy_headers(self, timestamp_ms: int) -> HeaderList:
+        progress = msgspec.structs.replace(self.progress, copied_timestamp_ms=timestamp_ms)
+        return [*headers_of(self.original), (_HEADER, msgspec.json.encode(progress))]
+
+
+def read_job(message: Any, topic: str) -> Job:
+    """`message` is from the listener's `topic`, or from the retry topic of that topic."""
+    progress = Progress(message.partition(), message.offset(), message.timestamp())
+    headers: Any = []
+    fault = None
+    try:
+        headers = headers_of(message)
+    except UndecodableError as error:
+        fault = error
+    if message.topic() == topic:
+        return Job(message, message, progress, fault)
+    try:
+        progress = msgspec.json.decode(dict(headers[-1:]).get(_HEADER) or b"", type=Progress)
+        headers = headers[:-1]
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        fault = UndecodableError(
+            f"the record is from {message.topic()}, and has no valid header {_HEADER}; "
+            f"send records to {topic}"
+        )
+    original = Message(
+        topic=topic,
+        partition=progress.partition,
+        offset=progress.offset,
+        key=message.key(),
+        value=message.value(),
+        headers=headers,
+        timestamp=progress.timestamp,
+    )
+    return Job(message, original, progress, fault)
+
+
+def retry_topic(topic: str, group: str) -> str:
+    return topic_name(f"{topic}.{group}.retry")
+
+
+def topic_name(wanted: str) -> str:
+    """`wanted` if Kafka allows it as a topic name, else a similar name that ends with its hash."""
+    if is_topic_name(wanted):
+        return wanted
+    digest = hashlib.sha256(wanted.encode()).hexdigest()[:12]
+    return f"{re.sub(r'[^A-Za-z0-9._-]', '-', wanted)[:230]}-{digest}"

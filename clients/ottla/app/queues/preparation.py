@@ -1,0 +1,170 @@
+"""Creates the topics of a queue, and configures its two share groups. All functions block.
+
+A setting that an operator has made for a group stays.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import time
+from dataclasses import dataclass
+from typing import Any, Final
+
+from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka.admin import (  # type: ignore[attr-defined]
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+)
+from confluent_kafka.cimpl import NewTopic
+
+from ottla.app.connection import Connection
+from ottla.app.listener import Listener
+from ottla.app.queues.jobs import Limits, retry_topic, topic_name
+from ottla.core.errors import ConfigError
+
+logger = logging.getLogger("ottla.app")
+
+_REQUEST_SECONDS: Final = 10.0
+_ONE_BROKER_SECONDS: Final = 2.0
+_SET_FOR_GROUP: Final = 8
+"""The source of a setting in DescribeConfigs."""
+_START: Final = "share.auto.offset.reset"
+_LOCK: Final = "share.record.lock.duration.ms"
+_DELIVERIES: Final = "share.delivery.count.limit"
+_BROKER_LETTERS: Final = "errors.deadletterqueue.topic.name"
+_RAISED: Final = {_LOCK: ("30000", "60000"), _DELIVERIES: ("5", "10")}
+"""Kafka's default, and the highest value that its brokers allow by default."""
+_SIZE: Final = "max.message.bytes"
+_COPY_BYTES_MIN: Final = 8 * 2**20
+"""A copy is not compressed, so it can exceed the limit of its record's topic."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShareGroup:
+    name: str
+    topics: dict[str, str]
+    """For each topic that the group reads, the topic of the listener."""
+    limits: Limits
+
+
+def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, ShareGroup]:
+    """The groups for records and for copies. ConfigError or KafkaException: the cluster refuses."""
+    admin = AdminClient(connection.common())
+    name, retry_name = listener.group, f"{listener.group}.retry"
+    if _START not in _settings(admin, "group", name):
+        raise ConfigError("the cluster has no share groups; upgrade it, or remove queue=True")
+    copies = {retry_topic(topic, name): topic for topic in listener.topics}
+    for topic, source in copies.items():
+        _create_retry_topic(admin, topic, source)
+    chosen = connection.consumer(name)
+    is_latest = chosen["auto.offset.reset"] in ("latest", "largest", "end")
+    required = {
+        _START: "latest" if is_latest else "earliest",
+        "share.isolation.level": chosen["isolation.level"],
+    }
+    letters = topic_name(f"dlq.{name}")
+    limits = _configure(admin, name, required, letters)
+    retry_limits = _configure(admin, retry_name, {_START: "earliest"}, letters)
+    return (
+        ShareGroup(name, {topic: topic for topic in listener.topics}, limits),
+        ShareGroup(retry_name, copies, retry_limits),
+    )
+
+
+def _configure(admin: AdminClient, group: str, required: dict[str, str], letters: str) -> Limits:
+    found = _settings(admin, "group", group)
+    values = {name: entry.value for name, entry in found.items()}
+    unset = {name for name, entry in found.items() if entry.source != _SET_FOR_GROUP}
+    missing = {name: new for name, new in required.items() if name in unset and values[name] != new}
+    try:
+        if missing:
+            _set(admin, group, missing)
+    except KafkaException as error:
+        pairs = " ".join(f"{name}={value}" for name, value in missing.items())
+        raise ConfigError(
+            f"cannot configure the group {group!r}: {error.args[0].str()}; allow alter-configs "
+            f"on it, or run: ottla config set --group {group!r} {pairs}"
+        ) from None
+    for name, (default, raised) in _RAISED.items():
+        if values.setdefault(name, default) == default and name in unset:
+            with contextlib.suppress(KafkaException):
+                _set(admin, group, {name: raised})
+                values[name] = raised
+    if _BROKER_LETTERS in unset:
+        with contextlib.suppress(KafkaException):
+            _create(admin, letters, {"errors.deadletterqueue.group.enable": "true"})
+            copying = {"errors.deadletterqueue.copy.record.enable": "true"}
+            _set(admin, group, {_BROKER_LETTERS: letters, **copying})
+            values[_BROKER_LETTERS] = letters
+    if not values.get(_BROKER_LETTERS):
+        logger.warning(
+            "the group %r has no %s: if no process can write a record's dead letter in its last "
+            "two deliveries, the broker drops the record",
+            group,
+            _BROKER_LETTERS,
+        )
+    _await_brokers(admin, group, missing.get(_START, values[_START]))
+    return Limits(int(values[_LOCK]) / 1000, int(values[_DELIVERIES]))
+
+
+def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
+    """Wait until all brokers that respond know where the group starts. Else they skip records."""
+    deadline = time.monotonic() + _REQUEST_SECONDS
+    for broker in admin.describe_cluster(request_timeout=_REQUEST_SECONDS).result().nodes:
+        with contextlib.suppress(KafkaException):
+            while _settings(admin, "group", group, broker.id)[_START].value != start:
+                if time.monotonic() > deadline:
+                    raise ConfigError(f"broker {broker.id} has not applied {_START}; start again")
+                time.sleep(0.02)
+
+
+def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
+    settings = {"cleanup.policy": "delete", _SIZE: str(_COPY_BYTES_MIN)}
+    with contextlib.suppress(KafkaException, KeyError):
+        found = _settings(admin, "topic", source)
+        settings["retention.ms"] = found["retention.ms"].value
+        settings[_SIZE] = str(min(max(int(found[_SIZE].value) + 1024, _COPY_BYTES_MIN), 2**31 - 1))
+    try:
+        _create(admin, topic, settings)
+    except KafkaException as error:
+        if admin.list_topics(topic, _REQUEST_SECONDS).topics[topic].error is not None:
+            raise ConfigError(
+                f"cannot create the topic {topic} for records that wait: {error.args[0].str()}; "
+                "create it, and allow the app to read and write it"
+            ) from None
+
+
+def _create(admin: AdminClient, topic: str, settings: dict[str, str]) -> None:
+    """With one partition, which all members of a group share."""
+    wanted = NewTopic(topic, 1, -1, config=settings)
+    try:
+        admin.create_topics([wanted], request_timeout=_REQUEST_SECONDS)[topic].result()
+    except KafkaException as error:
+        if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
+            raise
+
+
+def _settings(admin: AdminClient, kind: str, name: str, broker: int = -1) -> dict[str, Any]:
+    resource = ConfigResource(kind, name)
+    timeout = _REQUEST_SECONDS if broker < 0 else _ONE_BROKER_SECONDS
+    response = admin.describe_configs([resource], request_timeout=timeout, broker=broker)[resource]
+    try:
+        return dict(response.result())
+    except KafkaException as error:
+        if error.args[0].code() == KafkaError.GROUP_AUTHORIZATION_FAILED:
+            raise ConfigError(f"a queue needs describe-configs on the group {name!r}") from None
+        if error.args[0].code() == KafkaError.INVALID_REQUEST:  # groups have no settings
+            return {}
+        raise
+
+
+def _set(admin: AdminClient, group: str, values: dict[str, str]) -> None:
+    entries = [
+        ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
+        for name, value in values.items()
+    ]
+    resource = ConfigResource("group", group, incremental_configs=entries)
+    admin.incremental_alter_configs([resource], request_timeout=_REQUEST_SECONDS)[resource].result()

@@ -1,0 +1,137 @@
+"""Keeps the members of a queue polling.
+
+A member cannot poll while one of its records is unfinished. So a listener has one member for each
+worker, up to a limit, and one more for the retry topics.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from typing import Final
+
+from confluent_kafka import KafkaException
+
+from ottla.app.listener import Listener
+from ottla.app.queues.delivery import Delivery, Workplace
+from ottla.app.queues.member import Member
+from ottla.app.queues.preparation import prepare
+from ottla.app.runner import Services
+from ottla.core.errors import OttlaError
+
+logger = logging.getLogger("ottla.app")
+
+_MEMBERS_MAX: Final = 8
+_POLL_RECORDS_MIN: Final = 16
+_JOIN_SECONDS: Final = 0.3
+"""How long a start waits for a refusal."""
+_PAUSE_SECONDS: Final = 0.1
+_BACKOFF_SECONDS: Final = 1.0
+_FAILURE_SECONDS: Final = 5.0
+"""How long a failure counts as a problem. The consumer does not report a successful join."""
+_CLOSE_SECONDS: Final = 5.0
+_OVERDUE: Final = (
+    "a record is unfinished at the end of its lock, so other processes may repeat it; if the "
+    "handler needs that long, raise share.record.lock.duration.ms of its groups"
+)
+
+
+class QueueRunner:
+    """The `Runner` of a listener in a share group."""
+
+    def __init__(self, listener: Listener, services: Services) -> None:
+        self._listener = listener
+        self._connection = services.connection
+        self._place = Workplace(listener, services)
+        self._tasks: list[asyncio.Task[None]] = []
+        self._deliveries: set[Delivery] = set()
+        self._is_stopping = False
+        self._failure: str | None = None
+        self._failed_at = 0.0
+
+    async def start(self) -> None:
+        listener = self._listener
+        try:
+            records, copies = await asyncio.to_thread(prepare, listener, self._connection)
+        except (OttlaError, KafkaException) as error:
+            raise self._refusal(_reason(error)) from error
+        capacity = listener.workers * (listener.batch or 1)
+        for group, count in ((records, min(listener.workers, _MEMBERS_MAX)), (copies, 1)):
+            records_max = max(_POLL_RECORDS_MIN, -(-capacity // count))
+            for _ in range(count):
+                member = Member(self._connection, group, records_max)
+                self._tasks.append(asyncio.create_task(self._serve(member)))
+        await asyncio.sleep(_JOIN_SECONDS)
+        if self._failure is not None:
+            raise self._refusal(self._failure)
+
+    async def stop(self, timeout: float) -> bool:
+        self._is_stopping = True
+        for delivery in self._deliveries:
+            delivery.close()
+        try:
+            if self._tasks:
+                await asyncio.wait(self._tasks, timeout=timeout)
+            return not self._deliveries
+        finally:
+            if cancelled := [task for task in self._tasks if task.cancel()]:
+                await asyncio.wait(cancelled, timeout=_CLOSE_SECONDS)
+            self._place.threads.shutdown(wait=False, cancel_futures=True)
+            await self._place.writes.close()
+
+    def problem(self) -> str | None:
+        if not self._tasks or any(task.done() for task in self._tasks):
+            return "it does not run"
+        overdue = _OVERDUE if self._is_overdue() else None
+        return self._place.writes.trouble or overdue or self._recent_failure()
+
+    async def _serve(self, member: Member) -> None:
+        try:
+            while not self._is_stopping:
+                try:
+                    await self._step(member)
+                except Exception as error:
+                    self._report(member, error)
+                    await member.leave()
+                    await asyncio.sleep(_BACKOFF_SECONDS)
+        finally:
+            await asyncio.wait([member.close()], timeout=_CLOSE_SECONDS)
+
+    async def _step(self, member: Member) -> None:
+        if self._is_overdue():  # each member would receive that record, and use up a delivery
+            await member.leave()
+            await asyncio.sleep(_PAUSE_SECONDS)
+        elif jobs := await member.poll():
+            delivery = Delivery(self._place, member, jobs)
+            if self._is_stopping:
+                delivery.close()
+            self._deliveries.add(delivery)
+            try:
+                await delivery.run()
+            finally:
+                self._deliveries.remove(delivery)
+            if delivery.is_overdue:
+                logger.warning("listener %s: %s", self._listener.name, _OVERDUE)
+            async with self._place.workers:
+                pass  # without a free worker, more records would only be postponed
+
+    def _is_overdue(self) -> bool:
+        return any(delivery.is_overdue for delivery in tuple(self._deliveries))
+
+    def _recent_failure(self) -> str | None:
+        return self._failure if time.monotonic() < self._failed_at + _FAILURE_SECONDS else None
+
+    def _report(self, member: Member, error: Exception) -> None:
+        failure = f"share group {member.group.name!r}: {_reason(error)}"
+        if self._recent_failure() is None:
+            trace = None if isinstance(error, KafkaException) else error
+            logger.warning("listener %s: %s", self._listener.name, failure, exc_info=trace)
+        self._failure, self._failed_at = failure, time.monotonic()
+
+    def _refusal(self, reason: str) -> OttlaError:
+        return OttlaError(f"listener {self._listener.name} cannot start as a queue: {reason}")
+
+
+def _reason(error: Exception) -> str:
+    return str(error.args[0].str() if isinstance(error, KafkaException) else error)

@@ -1,0 +1,98 @@
+"""Writes answers, copies and dead letters. Each method returns after the acknowledgement."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from typing import Final
+
+from confluent_kafka import KafkaError
+
+from ottla.app.calls import ANY_PARTITION, Output
+from ottla.app.errors import SendError
+from ottla.app.failures import dead_letter, report_failure, smaller
+from ottla.app.listener import Listener
+from ottla.app.queues.jobs import Job, retry_topic
+from ottla.app.runner import Services
+from ottla.app.sender import Sender
+from ottla.app.topics import create_dead_letter_topic
+
+logger = logging.getLogger("ottla.app")
+
+_BACKOFF_SECONDS: Final = 0.5
+_RECORD_FAULTS: Final = (
+    KafkaError.MSG_SIZE_TOO_LARGE,
+    KafkaError.RECORD_LIST_TOO_LARGE,
+    KafkaError.INVALID_RECORD,
+)
+
+
+class Writes:
+    """A write that fails through no fault of its record is repeated until its task is cancelled."""
+
+    def __init__(self, listener: Listener, services: Services) -> None:
+        self.trouble: str | None = None
+        """Why a write is being repeated."""
+        self._listener = listener
+        self._services = services
+        # Brokers refuse and deliver whole batches. With one record in each, a refusal names its
+        # record, and copies spread over all members.
+        self._singly = Sender(services.connection, {"batch.num.messages": 1})
+        self._creating = asyncio.Lock()
+        self._created: set[str] = set()
+
+    async def answer(self, output: Output) -> SendError | None:
+        """Return the error if the topic can never accept this answer."""
+        try:
+            await asyncio.wrap_future(self._services.sender.send(*output[1:]))
+        except SendError:
+            if (refusal := await self._write(output)) is not None:
+                return refusal
+        for observer in self._services.observers:
+            observer.sent(output[1], 1)
+        return None
+
+    async def copy(self, job: Job) -> None:
+        record, headers = job.original, job.copy_headers(time.time_ns() // 1_000_000)
+        topic = retry_topic(str(record.topic()), self._listener.group)
+        output = (record, topic, record.value(), record.key(), headers, ANY_PARTITION)
+        if (refusal := await self._write(output)) is not None:
+            await self.dead_letter(job, refusal)
+
+    async def dead_letter(self, job: Job, error: BaseException) -> None:
+        report_failure(self._listener, self._services, job.original, error, None)
+        letter = dead_letter(self._listener, job.original, error)
+        topic, source = letter[1], str(job.original.topic())
+        async with self._creating:
+            if topic not in self._created:
+                connection = self._services.connection
+                await asyncio.to_thread(create_dead_letter_topic, connection, topic, source)
+                self._created.add(topic)
+        while (refusal := await self._write(letter)) is not None:
+            if (shorter := smaller(letter)) is None:
+                await self._back_off(refusal)
+            letter = shorter or letter
+        for observer in self._services.observers:
+            observer.dead_lettered(self._listener, 1)
+
+    async def close(self) -> None:
+        await asyncio.to_thread(self._singly.close, 0.0)
+
+    async def _write(self, output: Output) -> SendError | None:
+        while True:
+            try:
+                await asyncio.wrap_future(self._singly.send(*output[1:]))
+            except SendError as error:
+                if error.code in _RECORD_FAULTS:
+                    return error
+                await self._back_off(error)
+            else:
+                self.trouble = None
+                return None
+
+    async def _back_off(self, error: SendError) -> None:
+        if self.trouble is None:
+            logger.warning("listener %s: %s; trying again", self._listener.name, error)
+        self.trouble = str(error)
+        await asyncio.sleep(_BACKOFF_SECONDS)
