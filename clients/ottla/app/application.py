@@ -11,12 +11,13 @@ from contextlib import AbstractContextManager, asynccontextmanager, contextmanag
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from ottla.app.calls import ANY_PARTITION, current_stage
-from ottla.app.codecs import Format, SchemaPending, SchemaRegistry, encode
+from ottla.app.codecs import Format, SchemaPending, SchemaRegistry, check_annotation, encode
 from ottla.app.connection import Connection
 from ottla.app.engine.group_runner import GroupRunner
 from ottla.app.errors import SendError
 from ottla.app.listener import DEFAULT_RETRY, Listener, is_topic_name
 from ottla.app.observer import Observer, Tracer
+from ottla.app.queues.runner import QueueRunner
 from ottla.app.records import Headers, Key, Sent, header_list, key_bytes
 from ottla.app.runner import Runner, Services
 from ottla.app.sender import Sender
@@ -257,6 +258,7 @@ class App:
 
     def _add(self, listener: Listener) -> None:
         self._check_stopped("add a listener")
+        _check_types(listener)
         for other in self.listeners:
             if other.group != listener.group:
                 continue
@@ -337,7 +339,18 @@ def _check_arguments(topic: object, retry: object) -> None:
         raise ConfigError("retry lists the seconds before each further attempt, as in [1, 10, 60]")
 
 
+def _check_types(listener: Listener) -> None:
+    try:
+        check_annotation(listener.parameter()[0])
+        check_annotation(listener.answer(), is_written=True)
+    except ConfigError as error:
+        # The module may define a missing name further down. The start checks it again.
+        if not isinstance(error.__context__, NameError):
+            prefix = f"listener {listener.name}: "
+            raise ConfigError(prefix + str(error).removeprefix(prefix)) from None
+
+
 def _runner(listener: Listener, services: Services) -> Runner:
     if listener.queue:
-        raise ConfigError(f"listener {listener.name}: queue=True is not supported")
+        return QueueRunner(listener, services)
     return GroupRunner(listener, services)

@@ -3,7 +3,7 @@
 No function of a codec blocks. One that needs the schema registry raises `SchemaPending`.
 """
 
-from ottla.app.codecs.choice import Codec, codec_for, encode
+from ottla.app.codecs.choice import Codec, check_annotation, codec_for, encode
 from ottla.app.codecs.errors import EncodeError, UndecodableError
 from ottla.app.codecs.formats import Avro, Format, JsonSchema, Protobuf
 from ottla.app.codecs.registry import SchemaPending, SchemaRegistry
@@ -18,6 +18,7 @@ __all__ = [
     "SchemaPending",
     "SchemaRegistry",
     "UndecodableError",
+    "check_annotation",
     "codec_for",
     "encode",
 ]

@@ -29,11 +29,26 @@ class Codec:
 
 def codec_for(annotation: Any, registry: SchemaRegistry | None = None) -> Codec:
     """The codec for a resolved annotation. ConfigError: the annotation is not supported."""
+    registry = registry or SchemaRegistry()
+    codec = _codec(annotation, registry)
+    if codec.format is not None:
+        registry.open()
+    return codec
+
+
+def check_annotation(annotation: Any, *, is_written: bool = False) -> None:
+    """ConfigError: the annotation is not supported. This needs no settings of a registry."""
+    _codec(annotation, SchemaRegistry(), is_written)
+
+
+def _codec(annotation: Any, registry: SchemaRegistry, is_written: bool = False) -> Codec:
     kind, is_optional, format = _split(annotation)
     try:
         if format is None:
             return Codec(plain.decoder(kind, is_optional), plain.encode)
-        framed = Framed(kind, is_optional, format, registry or SchemaRegistry())
+        framed = Framed(kind, is_optional, format, registry)
+        if is_written:
+            framed.check_writing()
         return Codec(framed.decode, framed.encode, format)
     except ConfigError:
         raise

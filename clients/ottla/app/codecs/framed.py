@@ -34,7 +34,7 @@ class Serde(Protocol):
 
 
 class Framed:
-    """ConfigError: an extra or the registry's URL is missing, or the schema is wrong."""
+    """ConfigError: an extra is missing, or the schema is wrong."""
 
     def __init__(
         self, kind: Any, is_optional: bool, format: Format, registry: SchemaRegistry
@@ -45,7 +45,13 @@ class Framed:
         self._serde = _serde(kind, format, registry)
         # A serializer remembers only one schema id, so each topic needs its own.
         self._writer = lru_cache(_TOPICS_MAX)(self._new_writer)
-        registry.open()
+
+    def check_writing(self) -> None:
+        """ConfigError: there is no schema to write with."""
+        try:
+            self._new_writer("")
+        except Exception as error:
+            raise ConfigError(f"cannot write {type_name(self._kind)}: {reason(error)}") from error
 
     def decode(self, data: bytes | None) -> Any:
         if data is None:

@@ -13,6 +13,7 @@ import pydantic
 import pytest
 from google.protobuf.duration_pb2 import Duration
 
+from ottla.app import App, Avro
 from ottla.app.codecs import EncodeError, UndecodableError, codec_for, encode
 from ottla.core.errors import ConfigError
 
@@ -163,3 +164,16 @@ def test_a_value_without_a_json_form_is_an_encode_error():
     for value in (object(), {"a": print}, circle, "\ud800"):
         with pytest.raises(EncodeError, match="for topic orders"):
             encode(value, "orders")
+
+
+def test_a_listener_with_an_unsupported_type_is_refused_when_it_is_declared():
+    def unreadable(value: Connected): ...
+    def unwritable(value: Order) -> Annotated[dict, Avro()]: ...
+    def defined_later(value: Unresolved): ...
+
+    declare = App("billing").listener("orders", to="invoices")
+    with pytest.raises(ConfigError, match="listener unreadable: .*socket has no JSON form"):
+        declare(unreadable)
+    with pytest.raises(ConfigError, match="listener unwritable: .*pass the schema"):
+        declare(unwritable)
+    declare(defined_later)
