@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import signal
+import sys
 import threading
 import time
 from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
+from subprocess import PIPE, Popen
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -103,7 +106,7 @@ def run_selected(request, config) -> dict[str, Future[None]]:
         for item in request.session.items
         if item.path == request.path and "story" in item.fixturenames
     ]
-    with ThreadPoolExecutor(12) as pool:
+    with ThreadPoolExecutor(16) as pool:
         return {one: pool.submit(asyncio.run, STORIES[one](Scene(config, one))) for one in names}
 
 
@@ -111,19 +114,77 @@ def assert_complete_and_in_key_order(numbers, count, keys):
     assert sorted(numbers, key=lambda n: n % keys) == sorted(range(count), key=lambda n: n % keys)
 
 
+ZOMBIE = """
+import asyncio, os, signal, sys
+from ottla.app import App, Reject
+name, bootstrap, exactly_once = sys.argv[1:]
+app = App(name, bootstrap=bootstrap, config={"session.timeout.ms": 3000})
+
+@app.listener(name, to=f"{name}.out", exactly_once=exactly_once == "True")
+async def handle(n: int):
+    if n == 0:
+        print(flush=True)
+        os.kill(os.getpid(), signal.SIGSTOP)
+        raise Reject
+    if n == 3:
+        finished.set()
+    return n
+
+async def main():
+    async with app:
+        await asyncio.wait_for(finished.wait(), 90)
+
+finished = asyncio.Event()
+asyncio.run(main())
+"""
+
+
+@in_both_modes
+async def a_zombie_is_fenced_and_joins_again(scene, exactly_once=False):
+    scene.fill(("k", n) for n in range(3))
+    app, seen = scene.app(), []
+
+    @app.listener(scene.name, to=scene.out, retry=[], exactly_once=exactly_once)
+    async def handle(n: int):
+        seen.append(n)
+        assert n
+        return n
+
+    arguments = [scene.name, scene.config["bootstrap.servers"], str(exactly_once)]
+    command = [sys.executable, "-c", ZOMBIE, *arguments]
+    with Popen(command, stdout=PIPE, stderr=PIPE) as zombie:  # noqa: ASYNC220
+        try:
+            assert zombie.stdout.readline()
+            async with app:
+                await until(lambda: 2 in seen)
+            zombie.send_signal(signal.SIGCONT)
+            assert any(b"joins its group again" in line for line in zombie.stderr)
+            await app.send(scene.name, 3)
+            await app.stop()
+            assert zombie.wait(SECONDS_MAX) == 0
+        finally:
+            zombie.kill()
+    answers = scene.numbers(scene.out)
+    assert (answers if exactly_once else sorted(set(answers))) == [1, 2, 3]
+    assert scene.numbers(scene.dlt) == [0]
+
+
 @story()
 async def a_call_longer_than_the_poll_interval_keeps_the_membership(scene):
     scene.fill(("k", n) for n in range(12_000))
     app, seen = scene.app({"max.poll.interval.ms": 4000, "session.timeout.ms": 4000}), []
+    gate = threading.Event()
 
     @app.listener(scene.name)
     def handle(n: int):
-        if n == 5:
-            time.sleep(5.5)
+        assert n != 5 or gate.wait(SECONDS_MAX)
         seen.append(n)
 
     async with app:
-        await until(lambda: len(seen) >= 12_000)
+        await until(lambda: "offset 5, key 'k' has lasted over 4 s" in "".join(app.problems()))
+        await asyncio.sleep(1.5)
+        gate.set()
+        await until(lambda: len(seen) >= 12_000 and app.healthy())
     assert seen == list(range(12_000))
 
 

@@ -61,11 +61,12 @@ class GroupRunner:
             await self._close()
 
     def problem(self) -> str | None:
-        if self._task is None or self._task.done():
+        task, session = self._task, self._session
+        if task is None or task.done():
             return "it does not run"
-        if self._session is not None and self._session.has_joined:
-            return self._session.problem()
-        return self._last_failure
+        if session is None:
+            return self._last_failure
+        return session.problem() or (None if session.has_joined else self._last_failure)
 
     async def _open(self) -> Session:
         session = Session(self._listener, self._services, self._caller, self._transactional_id)

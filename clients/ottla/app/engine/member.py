@@ -32,6 +32,7 @@ _POLL_SECONDS: Final = 0.01
 _UNPOLLED_SECONDS_MAX: Final = 1.0
 """Pausing discards prefetched records, so a short lack of room only suspends the polls."""
 _REQUEST_SECONDS: Final = 5.0
+_PROBE_SECONDS: Final = 4.0
 _REFUSALS: Final = (
     KafkaError.GROUP_AUTHORIZATION_FAILED,
     KafkaError.TOPIC_AUTHORIZATION_FAILED,
@@ -66,6 +67,10 @@ class Member:
         self.closed.set_running_or_notify_cancel()
         self.has_joined = False
         """Whether the group has responded, or there is no topic to join for."""
+        self.failed_probes = 0
+        """How often in a row no broker responded while no records arrived."""
+        if instance := settings.get("group.instance.id"):  # each listener is a member of its own
+            settings = {**settings, "group.instance.id": f"{instance}-{topics[0]}"}
         self._consumer = Consumer(settings)
         self._topics = topics
         self._owner = owner
@@ -76,6 +81,8 @@ class Member:
         self._revoked_in_poll: set[Partition] = set()
         self._left_out: frozenset[Partition] | None = None
         """The order for the next fetch. None: there is no order."""
+        self._member_id: str | None = None
+        self._probed_at = time.monotonic()
         self._is_lost = False
         self._is_closing = False
         threading.Thread(target=self._run, name="ottla-member", daemon=True).start()
@@ -114,10 +121,13 @@ class Member:
         self._is_closing = True
 
     def _check_membership(self) -> None:
-        # Coordinators do not fence commits without a member id. librdkafka clears the id before
-        # it reports the partitions as lost.
-        if self._is_lost or self._is_closing or not self._consumer.memberid():
+        if self._is_lost or self._is_closing or not self._is_same_member():
             raise MembershipLost
+
+    def _is_same_member(self) -> bool:
+        # librdkafka clears the id before it reports the partitions as lost. Coordinators fence
+        # neither a commit without a member id, nor one under the id of a new membership.
+        return bool(self._member_id) and self._consumer.memberid() == self._member_id
 
     def _call(self, function: Callable[[], T]) -> T:
         result: Future[Any] = Future()
@@ -186,6 +196,7 @@ class Member:
         if not messages:  # with a time-out, `consume` would wait for a full list
             message = self._consumer.poll(_POLL_SECONDS)
             if message is None:
+                self._probe()
                 return
             messages = [message]
             self._revoked_in_poll.clear()
@@ -195,8 +206,20 @@ class Member:
         returned = self._revoked_in_poll & self._assigned
         if any(partition in returned for partition, _ in fetched):
             raise OttlaError("one fetch spans two assignments of a partition")
+        if fetched:
+            self.failed_probes, self._probed_at = 0, time.monotonic()
         self._left_out = None
         self._report(self._owner.on_records, fetched)
+
+    def _probe(self) -> None:
+        """Find out whether the topics are idle or the cluster is silent."""
+        if time.monotonic() - self._probed_at > _PROBE_SECONDS and not self._is_lost:
+            try:
+                self._consumer.list_topics(self._topics[0], timeout=_PROBE_SECONDS / 2)
+                self.failed_probes = 0
+            except KafkaException:
+                self.failed_probes += 1
+            self._probed_at = time.monotonic()
 
     def _by_partition(self, messages: list[Message]) -> list[tuple[Any, list[Message]]]:
         is_one_topic = len(self._topics) == 1
@@ -220,6 +243,10 @@ class Member:
         return False
 
     def _on_assign(self, _: Consumer, partitions: list[TopicPartition]) -> None:
+        if not self._assigned:
+            self._member_id = self._consumer.memberid()
+        elif not self._is_same_member():
+            self._lose(MembershipLost())
         bookmarks = {
             (one.topic, one.partition): _bookmark(one) for one in self._committed(partitions)
         }

@@ -31,6 +31,7 @@ logger = logging.getLogger("ottla.app")
 STUCK_SECONDS: Final = 30.0
 """A write that lasts longer makes the listener unhealthy, and ends a rebalance."""
 _TICK_SECONDS: Final = 0.025
+_FAILED_PROBES_MAX: Final = 3
 _CLOSE_SECONDS: Final = 3.0
 _PLAN_RECORDS: Final = 500
 """Planning a fetch visits every partition, so it waits until this many records are finished."""
@@ -62,6 +63,10 @@ class Session:
         return self._member is not None and self._member.has_joined and not self.failure.done()
 
     def problem(self) -> str | None:
+        if self._member is not None and self._member.failed_probes >= _FAILED_PROBES_MAX:
+            return f"no broker responds at {self._services.connection.bootstrap}"
+        if self._workers.hanging is not None:
+            return self._workers.hanging
         if self._outbox.writing_seconds < STUCK_SECONDS:
             return None
         return self._writer.trouble or "the cluster does not acknowledge records or offsets"

@@ -8,6 +8,7 @@ not started, so that one slow record delays only its own key.
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -21,9 +22,12 @@ from ottla.app.codecs import SchemaPending
 from ottla.app.engine.lane import Run
 from ottla.app.engine.outbox import Outbox
 from ottla.app.engine.scheduler import Scheduler
+from ottla.app.errors import describe
 from ottla.app.failures import dead_letter, report_failure, retry_delay
 from ottla.app.listener import Listener
 from ottla.app.runner import Services
+
+logger = logging.getLogger("ottla.app")
 
 RUN_RECORDS_MAX: Final = 2_000
 _OVERDUE_SECONDS: Final = 0.05
@@ -47,6 +51,10 @@ class Workers:
         outbox: Outbox,
         on_progress: Callable[[int], None],
     ) -> None:
+        self.hanging: str | None = None
+        """Names a call that has lasted longer than `max.poll.interval.ms`."""
+        interval_ms = services.connection.common().get("max.poll.interval.ms", 300_000)
+        self._call_seconds_max = float(interval_ms) / 1000
         self._listener = listener
         self._services = services
         self._caller = caller
@@ -93,10 +101,18 @@ class Workers:
 
     def tick(self) -> None:
         """Shorten the runs that are overdue, and start the retries that are due."""
-        overdue = time.monotonic() - _OVERDUE_SECONDS
+        now, hanging = time.monotonic(), None
         for run, work in self._active.items():
-            if work.started_at < overdue:
+            if now - work.started_at > _OVERDUE_SECONDS:
                 self._shorten(run, work)
+            if now - work.started_at > self._call_seconds_max and run.records and not hanging:
+                hanging = (
+                    f"the call for {describe(run.records[0])} has lasted over "
+                    f"{self._call_seconds_max:g} s (max.poll.interval.ms)"
+                )
+        if hanging and not self.hanging:
+            logger.warning("listener %s: %s", self._listener.name, hanging)
+        self.hanging = hanging
         self.wake()
 
     async def finish_revoked(self) -> None:

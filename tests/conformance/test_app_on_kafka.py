@@ -1,0 +1,21 @@
+"""The stories of listeners on Apache Kafka."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.apache_kafka import ApacheKafka
+from tests.support.app_stories import BROKER_SETTINGS, STORIES, run_selected
+
+pytestmark = pytest.mark.apache_kafka
+
+
+@pytest.fixture(scope="module")
+def outcomes(request, tmp_path_factory):
+    with ApacheKafka(tmp_path_factory.mktemp("app") / "kafka", settings=BROKER_SETTINGS) as kafka:
+        return run_selected(request, {"bootstrap.servers": kafka.bootstrap})
+
+
+@pytest.mark.parametrize("story", STORIES)
+def test_listeners(outcomes, story):
+    outcomes[story].result()
