@@ -86,7 +86,7 @@ faults: $(READY) ## The tests that break real disks and networks; as root
 compose: $(READY) ## Build the image, run docker-compose.yml and break it; as root where no Docker engine answers
 	$(BIN)/python -m pytest -m compose -o faulthandler_timeout=900 --durations=0 tests/compose
 
-conformance: $(READY) $(KAFKA_JARS)/.ready $(SPRING)/target/.fetched ## Compare with Apache Kafka itself: its tools, its files; needs java and mvn
+conformance: $(READY) $(KAFKA_JARS)/.ready $(SPRING)/target/classpath ## Compare with Apache Kafka itself: its tools, its files; needs java and mvn
 	OTTLA_KAFKA_JARS=$(KAFKA_JARS) $(BIN)/python -m pytest tests/conformance tests/chaos/test_exactly_once.py -m apache_kafka
 
 compatibility: $(READY) $(KAFKA_JARS)/.ready ## Run every client × scenario and every framework, write clients/COMPATIBILITY.md; needs java, mvn, node, go, cargo, kcat; CLIENTS=a,b SCENARIOS=x,y FRAMEWORKS=a,b replace only these cells
@@ -99,12 +99,13 @@ $(KAFKA_JARS)/.ready: $(KAFKA_POM)
 	mvn -q -B -f $(KAFKA_POM) dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=$(KAFKA_JARS)
 	@touch $@
 
-spring: $(READY) $(SPRING)/target/.fetched ## Run the tests of the Spring Boot application on a cluster of their own; needs java and mvn
-	$(BIN)/python -m pytest --durations=1 tests/conformance/test_spring_boot.py
+spring: $(READY) $(SPRING)/target/classpath ## Run the tests of the Spring Boot application on a cluster of their own; needs java and mvn
+	$(BIN)/python -m pytest --durations=1 tests/conformance/test_spring_boot.py tests/conformance/test_two_shops.py
 
 # A test that needs no cluster makes Maven fetch all that the others need; those then run offline.
-$(SPRING)/target/.fetched: $(SPRING)/pom.xml
-	mvn -q -B -f $(SPRING)/pom.xml test -Dtest=WarehouseTest
+$(SPRING)/target/classpath: $(SPRING)/pom.xml $(shell find $(SPRING)/src/main -type f)
+	mvn -q -B -f $(SPRING)/pom.xml test -Dtest=WarehouseTest \
+	  dependency:build-classpath -DincludeScope=runtime -Dmdep.outputFile=target/classpath
 	@touch $@
 
 bench: $(READY) ## Measure this machine: start, memory, throughput, latency, fail-over; ONLY=one (also groups, scrape, small, access) TRIES=n

@@ -33,6 +33,7 @@ PAGES = [
     README,
     *MANUAL,
     ROOT / "clients" / "README.md",
+    ROOT / "clients" / "python-shop" / "README.md",
     ROOT / "clients" / "spring-boot" / "README.md",
     ROOT / "deploy" / "README.md",
 ]
@@ -61,7 +62,7 @@ def runnable(file: Path) -> list[str]:
     return [line for line in shell_lines(file) if not line.startswith(ELSEWHERE)]
 
 
-WITH_COMMANDS = [page for page in PAGES[:-2] if runnable(page)]
+WITH_COMMANDS = [page for page in PAGES[:-3] if runnable(page)]
 
 
 def uses_of(program: str) -> list[str]:

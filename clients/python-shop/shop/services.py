@@ -1,0 +1,51 @@
+"""The services. Their topics and groups have the same names as those of the Spring shop."""
+
+from ottla.app import App, Record, Sent
+from ottla.dead_letters.failure import read_failure
+from shop import mailbox, warehouse
+from shop.models import Order, Reservation
+
+RETRY_SECONDS = [0.2, 0.2]
+
+app = App("shop")
+
+
+async def place(order: Order) -> Sent:
+    """Return when every in-sync replica has the order."""
+    return await app.send("orders", order, key=order.customer)
+
+
+@app.listener(
+    "orders",
+    group="inventory",
+    workers=3,
+    exactly_once=True,
+    retry=RETRY_SECONDS,
+    dead_letters="orders-dlt",
+)
+async def reserve(order: Order) -> None:
+    """Both records and the offset of the order are committed together, or not at all."""
+    reservation = warehouse.reserve(order)
+    await app.send("reservations", reservation, key=order.customer)
+    await app.send("stock-movements", warehouse.movement_of(reservation), key=order.item)
+
+
+@app.listener(
+    "reservations",
+    group="notification",
+    workers=3,
+    retry=RETRY_SECONDS,
+    dead_letters="reservations-dlt",
+)
+def notify(one: Reservation) -> None:
+    """At least once. A plain function runs on a thread, so it may wait for a mail server."""
+    text = f"order {one.order_id}: {one.quantity} x {one.item} reserved, shelf {one.shelf}"
+    mailbox.deliver(one.customer, text)
+
+
+@app.listener("orders-dlt", "reservations-dlt", group="dead-letters")
+def alert(letter: Record[bytes | None]) -> None:
+    """Report what no service could process. The value stays bytes, because it may be damaged."""
+    failure = read_failure(list(letter.headers.items()))
+    value = (letter.value or b"").decode(errors="replace")
+    mailbox.deliver("operator", f"from {failure.topic}: {value}: {failure.message}")
