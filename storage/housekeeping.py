@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from ottla.core.clock import Clock
@@ -88,7 +88,7 @@ class Housekeeping:
         await self._flush_all(now_ms)
         if now_ms >= self._retention_due_ms:
             self._retention_due_ms = now_ms + self._retention_interval_ms
-            await for_each(self._logs.all(), self._apply_retention)
+            await self.apply_retention()
         if now_ms >= self._cold_due_ms:
             self._cold_due_ms = now_ms + COLD_INTERVAL_MS
             await for_each(self._logs.all(), self._release_cold)
@@ -114,12 +114,22 @@ class Housekeeping:
                 await loop.run_in_executor(self._flusher, _flush, log, work)
                 self.counts.note_flush(time.monotonic_ns() - began_ns)
 
+    async def flush_sealed(self, logs: Iterable[Log]) -> None:
+        """Sync the rolled segments of `logs` before the next round does."""
+        loop = asyncio.get_running_loop()
+        for log in filter(_has_sealed_dirt, logs):
+            await loop.run_in_executor(self._flusher, _flush, log, log.flush_sealed)
+
     def stop(self) -> None:
         """Wait for the work that is under way. Blocks."""
         self._flusher.shutdown(wait=True)
         self._writer.shutdown(wait=True)
 
     # Retention
+
+    async def apply_retention(self) -> None:
+        """Delete old segments and expire inactive producers, in all logs."""
+        await for_each(self._logs.all(), self._apply_retention)
 
     def _apply_retention(self, log: Log) -> None:
         if log.usable:

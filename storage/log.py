@@ -44,6 +44,7 @@ from typing import NoReturn
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.moved_clock import node_timestamp_ms
 from ottla.record.batch import BatchHeader, patch_log_append_time, patch_offset_and_epoch
 from storage import search
 from storage.checkpoints import Checkpoints, LogKey
@@ -57,7 +58,7 @@ from storage.message_rules import apply_rules
 from storage.producers import AppendedBatch
 from storage.recovery import load_log
 from storage.retention import SegmentAge, decide_deletable
-from storage.rolling import must_roll
+from storage.rolling import age_ms_max, must_roll
 from storage.segment import Segment
 from storage.segments import Segments
 from storage.slices import LogSlice
@@ -547,6 +548,26 @@ class Log:
             self.epochs.forget_below(offset)
             self.on_change(self)
 
+    def time_of(self, segment: Segment, timestamp: int | None) -> int | None:
+        """The time on this node's clock from which a record of `segment` with `timestamp` ages.
+
+        A record without a timestamp is as old as its segment. None: that age is unknown.
+        """
+        if timestamp is None or timestamp < 0:
+            return segment.created_ms
+        if self.config.timestamp_type is TimestampType.LOG_APPEND_TIME:
+            return timestamp
+        return node_timestamp_ms(self._clock, timestamp)
+
+    def roll_if_old(self) -> None:
+        """Begin a new segment if the active one is too old for a record of the current time."""
+        self._health.check_usable()
+        active, timestamp_ms = self._segments.active, self._clock.timestamp_ms()
+        first_ms = self.time_of(active, active.load_first_timestamp())
+        limit_ms = age_ms_max(active, self.config, self.key)
+        if active.size and first_ms is not None and timestamp_ms - first_ms > limit_ms:
+            self._roll(timestamp_ms)
+
     def delete_old_segments(self, timestamp_ms: int, high_watermark: int) -> int:
         """Delete the segments that retention does not keep; returns how many.
 
@@ -554,7 +575,10 @@ class Log:
         """
         self._health.check_usable()
         count = decide_deletable(
-            [_age(segment) for segment in self.segments],
+            [
+                SegmentAge(one.size, one.next_offset, self.time_of(one, one.max_timestamp))
+                for one in self.segments
+            ],
             self.config,
             timestamp_ms=timestamp_ms,
             log_start_offset=self.log_start_offset,
@@ -719,8 +743,3 @@ class Log:
     def fail_reading(self, error: OSError) -> NoReturn:
         """The disk did not return what a slice of this log holds: KAFKA_STORAGE_ERROR."""
         self._health.disk_failed(error)
-
-
-def _age(segment: Segment) -> SegmentAge:
-    timestamp = segment.max_timestamp if segment.max_timestamp >= 0 else segment.created_ms
-    return SegmentAge(segment.size, segment.next_offset, timestamp)

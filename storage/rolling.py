@@ -28,6 +28,18 @@ def must_roll(
     )
 
 
+def age_ms_max(active: Segment, config: LogConfig, key: LogKey) -> int:
+    """How long after its first batch a segment accepts batches (inclusive)."""
+    limit_ms = config.segment_ms
+    if config.segment_jitter_ms:
+        # The jitter is not random: it survives a restart, and it differs between logs.
+        spread = crc32c(key.encode() + active.base_offset.to_bytes(8, "big"))
+        limit_ms -= spread % (min(config.segment_jitter_ms, limit_ms) + 1)
+    if config.compacts:  # compaction never reads the active segment, so it must roll
+        limit_ms = min(limit_ms, config.max_compaction_lag_ms)
+    return limit_ms
+
+
 def _is_old(
     active: Segment, header: BatchHeader, config: LogConfig, key: LogKey, timestamp_ms: int
 ) -> bool:
@@ -37,12 +49,8 @@ def _is_old(
     split into segments as before, and retention by time can delete whole segments of it.
     """
     limit_ms = config.segment_ms
-    if config.segment_jitter_ms:
-        # The jitter is not random: it survives a restart, and it differs between logs.
-        spread = crc32c(key.encode() + active.base_offset.to_bytes(8, "big"))
-        limit_ms -= spread % (min(config.segment_jitter_ms, limit_ms) + 1)
-    if config.compacts:  # compaction never reads the active segment, so it must roll
-        limit_ms = min(limit_ms, config.max_compaction_lag_ms)
+    if config.segment_jitter_ms or config.compacts:  # the usual append needs no call
+        limit_ms = age_ms_max(active, config, key)
     first = active.first_timestamp
     if first is None:
         first = active.load_first_timestamp()

@@ -81,6 +81,11 @@ class InternalTopic:
     def metadata(self) -> TopicMetadata | None:
         return self._metadata.state.topic_named(self.name)
 
+    @property
+    def first_settings(self) -> dict[str, str]:
+        """The settings with which the topic is created."""
+        return {**settings_of(self.name, self._replication_factor, self._min_isr), **self._settings}
+
     async def ensure(self) -> TopicMetadata:
         """Return the topic, and create it if it does not exist.
 
@@ -121,7 +126,7 @@ class InternalTopic:
             self._partition_count,
             self._replication_factor,
             None,
-            {**settings_of(self.name, self._replication_factor, self._min_isr), **self._settings},
+            self.first_settings,
         )
         try:
             async with asyncio.timeout(2 * CREATE_TIMEOUT_MS / 1000):

@@ -21,6 +21,11 @@ class Sweep:
         """Schedule the next round, which begins after `interval_ms`."""
         self.due_ms = now_ms + self._interval_ms
 
+    def restart(self, now_ms: int) -> None:
+        """Begin a round over all keys at once."""
+        self._left.clear()
+        self.due_ms = now_ms
+
     def is_due(self, now_ms: int) -> bool:
         return self.due_ms is not None and self.due_ms <= now_ms
 

@@ -61,6 +61,14 @@ class Group(ABC):
     def next_deadline(self) -> int | None:
         """Return when the group's kind must check it again, in monotonic ms, or None."""
 
+    @abstractmethod
+    def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
+        """Move the end of each session closer, except for the member ids in `spared`."""
+
+    def end_sessions(self) -> None:
+        """Make all members due for removal."""
+        self.shorten_sessions(2**62, ())
+
     # ---- offsets
 
     @abstractmethod

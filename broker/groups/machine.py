@@ -7,7 +7,7 @@ read is committed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Any, Final
 
 from broker.coordinator.deadlines import earlier
@@ -357,6 +357,22 @@ class GroupMachine:
         # If a group has just changed, retention waits until its records are replayed.
         if self._sweep.is_due(now_ms) and not turn.records:
             self._sweep_some(turn)
+
+    def on_time_jump(
+        self, skipped_ms: int, alive: Mapping[str, Container[str]], turn: Turn[Record]
+    ) -> None:
+        """A test has moved the wall time. `alive` has the members that stay, by group id."""
+        for group in self.groups.values():
+            group.shorten_sessions(skipped_ms, alive.get(group.group_id, ()))
+            self._surroundings.wake(group)
+        self._sweep.restart(turn.moment.now_ms)
+
+    def remove_all_members(self, turn: Turn[Record]) -> None:
+        """Expire every session, because a test resets the cluster."""
+        for group in [*self.groups.values()]:
+            group.end_sessions()
+            self._kinds[group.kind].expire(group, turn)
+            self._decided(group.group_id, turn)
 
     def _sweep_some(self, turn: Turn[Record]) -> None:
         """Apply retention to some of the groups. A new round starts every check interval."""

@@ -24,6 +24,7 @@ from broker.handlers.spec import (
 from broker.security.sasl.authentication import Authentication, State
 from broker.security.sasl.mechanism import AuthenticationFailed, CannotCheck, Challenge, Exchange
 from ottla.core.errors import ErrorCode
+from ottla.core.moved_clock import client_timestamp_ms
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest
 from ottla.protocol.messages.sasl_authenticate_response import SaslAuthenticateResponse
@@ -94,7 +95,8 @@ async def _step(
         found = await exchange.step(token)
         if isinstance(found, Challenge):
             return SaslAuthenticateResponse(error_message=None, auth_bytes=found.token)
-        lifetime_ms = sasl.on_proof(found, clock.now_ms(), clock.timestamp_ms())
+        timestamp_ms = clock.timestamp_ms() if found.by_token else client_timestamp_ms(clock)
+        lifetime_ms = sasl.on_proof(found, clock.now_ms(), timestamp_ms)
     except CannotCheck as error:
         # No error code: clients take each one for a wrong password. They connect again after this.
         raise CloseConnection(f"cannot authenticate clients at the moment: {error}") from None

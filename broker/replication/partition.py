@@ -11,6 +11,7 @@ from broker.replication.admission import Admission
 from broker.replication.replica import Replica
 from broker.replication.seams import Appended
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.moved_clock import client_timestamp_ms
 from ottla.record.control import end_transaction_batch
 
 if TYPE_CHECKING:
@@ -118,7 +119,7 @@ class Partition(Replica):
             marker.producer_epoch,
             marker.coordinator_epoch,
             is_commit=marker.is_commit,
-            timestamp_ms=self.host.clock.timestamp_ms(),
+            timestamp_ms=client_timestamp_ms(self.host.clock),
         )
         appended = self.append(memoryview(batch), acks=ACKS_ALL, internal=True)
         for admission in self._admissions:

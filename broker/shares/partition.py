@@ -98,6 +98,11 @@ class SharePartition:
     def rules(self) -> Rules:
         return self._host.rules(self.key.group_id)
 
+    @property
+    def is_archiving(self) -> bool:
+        """Whether dead letters are being written."""
+        return self._archiving is not None
+
     # ---- delivering
 
     def acquire(self, owner: Hashable, budget: Budget) -> Delivery | None:
@@ -224,10 +229,13 @@ class SharePartition:
                 return
             self._lock_timer.cancel()
         delay_ms = max(1, expires_ms - self._host.clock.now_ms())
-        self._lock_timer = self._loop.call_later(delay_ms / 1000, self._expire_locks)
+        self._lock_timer = self._loop.call_later(delay_ms / 1000, self.expire_locks)
         self._lock_timer_ms = expires_ms
 
-    def _expire_locks(self) -> None:
+    def expire_locks(self) -> None:
+        """End the locks that are due, and set the timer for the next one."""
+        if self._lock_timer is not None:
+            self._lock_timer.cancel()
         self._lock_timer = None
         if self.machine is not None:
             self.machine.expire_locks(self.rules, self._host.clock.now_ms())

@@ -230,6 +230,20 @@ class TransactionMachine:
         if self._sweep.is_due(moment.now_ms) and not turn.records:
             self._sweep_some(turn)
 
+    def on_time_jump(self, turn: Turn[Record]) -> None:
+        """A test has moved the wall time."""
+        for name, stored in self.transactions.items():
+            self._schedule(name, stored, turn.moment)
+        self._sweep.restart(turn.moment.now_ms)
+
+    def abort_or_forget_all(self, turn: Turn[Record]) -> None:
+        """Abort open transactions and remove idle ids, because a test resets the cluster."""
+        for name, stored in self.transactions.items():
+            if stored.state is TransactionState.ONGOING:
+                turn.append(Record(name, prepare(stored, turn, is_commit=False, is_bumped=True)))
+            elif stored.state.is_idle:
+                turn.append(Record(name, None))
+
     def _sweep_some(self, turn: Turn[Record]) -> None:
         """Remove ids that nobody has used for `id_expiration_ms`. Each call checks a part of
         them."""

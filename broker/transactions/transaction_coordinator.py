@@ -249,6 +249,10 @@ class TransactionCoordinator:
 
     # ---- completion
 
+    def complete_soon(self) -> None:
+        """Look for decided transactions without waiting for `LOOK_MS`."""
+        self._decided.set()
+
     async def _complete_all(self) -> None:
         """Start the completion of every transaction whose end is decided."""
         slots = asyncio.Semaphore(COMPLETIONS_MAX)

@@ -17,7 +17,7 @@ import logging
 import os
 import sys
 import time
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Container, Iterable
 from contextlib import aclosing
 from pathlib import Path
 from typing import Protocol, TypeAlias
@@ -124,6 +124,7 @@ class Compactor:
         self._run_job = run_job
         self.configure(backoff_ms=backoff_ms, dedupe_buffer_bytes=dedupe_buffer_bytes)
         self.counts = WorkCounts()
+        self._one_pass = asyncio.Lock()
         self._paused: dict[Log, tuple[int, int]] = {}  # (end as `now_ms`, length in ms)
 
     def configure(self, *, backoff_ms: int, dedupe_buffer_bytes: int) -> None:
@@ -144,14 +145,18 @@ class Compactor:
         due = [until_ms - now_ms for until_ms, _ in self._paused.values() if until_ms > now_ms]
         return min([self._backoff_ms, *due])
 
-    async def compact_one(self) -> bool:
+    async def compact_one(self, among: Container[Log] | None = None) -> bool:
         """Run a pass over the log that needs it most. Returns whether any log needed one."""
+        async with self._one_pass:
+            return await self._compact_one(among)
+
+    async def _compact_one(self, among: Container[Log] | None) -> bool:
         now_ms = self._clock.now_ms()
         logs = list(self._logs.logs())
         self._paused = {log: pause for log, pause in self._paused.items() if log in logs}
         best: tuple[Log, CompactionPlan] | None = None
         for log in logs:
-            if not (log.config.compacts and log.usable):
+            if not (log.config.compacts and log.usable and (among is None or log in among)):
                 continue
             if self._paused.get(log, (now_ms, 0))[0] > now_ms:
                 continue
@@ -169,7 +174,7 @@ class Compactor:
         config = log.config
         return plan_compaction(
             [
-                _facts(segment, log.recovery_point, config.max_compaction_lag_ms < NEVER)
+                _facts(log, segment, config.max_compaction_lag_ms < NEVER)
                 for segment in log.segments
             ],
             config,
@@ -280,11 +285,11 @@ def _urgency(plan: CompactionPlan) -> tuple[bool, float]:
     return plan.overdue, plan.dirty_ratio
 
 
-def _facts(segment: Segment, recovery_point: int, with_first_timestamp: bool) -> SegmentFacts:
+def _facts(log: Log, segment: Segment, with_first_timestamp: bool) -> SegmentFacts:
     first = segment.load_first_timestamp() if with_first_timestamp else None
     return SegmentFacts(
         Source(segment.base_offset, segment.next_offset, segment.size),
-        segment.sealed and not segment.dirty and segment.next_offset <= recovery_point,
-        segment.created_ms if first is None or first < 0 else first,
-        segment.max_timestamp if segment.max_timestamp >= 0 else segment.created_ms,
+        segment.sealed and not segment.dirty and segment.next_offset <= log.recovery_point,
+        log.time_of(segment, first),
+        log.time_of(segment, segment.max_timestamp),
     )

@@ -12,6 +12,7 @@ The state has two halves that are never mixed:
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Container
 from dataclasses import dataclass
 
 from broker.groups.classic.member import Member, Protocols
@@ -363,6 +364,19 @@ class ClassicGroup(Group):
         """Wait for SyncGroup from all members, for at most the rebalance time-out."""
         self.sync_pending = set(self.members)
         self.sync_deadline_ms = now_ms + self.rebalance_timeout_ms
+
+    def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
+        for member in self.members.values():
+            if member.deadline_ms is not None and member.member_id not in spared:
+                member.deadline_ms -= by_ms
+
+    def end_sessions(self) -> None:
+        """Includes members whose requests wait, and ids that have not joined."""
+        self.pending.clear()
+        for member in self.members.values():
+            member.deadline_ms = 0
+        if self.join_round is not None:
+            self.join_round.delay_ms = None
 
     def next_deadline(self) -> int | None:
         """Return the earliest deadline in monotonic ms. Takes time in proportion to the members."""

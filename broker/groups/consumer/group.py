@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from enum import Enum
 from typing import Final
 
@@ -193,6 +194,11 @@ class ConsumerGroup(Group):
             if other_id != member_id:
                 held |= current.assigned | current.pending_revocation
         return held
+
+    def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
+        for member_id in self.sessions:
+            if member_id not in spared:
+                self.sessions[member_id] -= by_ms
 
     def next_deadline(self) -> int | None:
         if self.may_be_classic:

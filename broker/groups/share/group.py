@@ -108,6 +108,11 @@ class ShareGroup(Group):
     def state(self) -> ShareGroupState:
         return ShareGroupState.STABLE if self.members else ShareGroupState.EMPTY
 
+    def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
+        for member_id in self.sessions:
+            if member_id not in spared:
+                self.sessions[member_id] -= by_ms
+
     def next_deadline(self) -> int | None:
         return min(self.sessions.values(), default=None)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from copy import copy
 from dataclasses import dataclass, field
 from enum import Enum
@@ -177,6 +177,11 @@ class StreamsGroup(Group):
             known = self.topology, view.version, configure(self.topology, view)
             self.unstored.configured = known
         return known[2]
+
+    def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
+        for member_id in self.unstored.sessions:
+            if member_id not in spared:
+                self.unstored.sessions[member_id] -= by_ms
 
     def next_deadline(self) -> int | None:
         unstored = self.unstored

@@ -21,6 +21,7 @@ from broker.shares.dead_letters.destination import Undeliverable
 from broker.shares.dead_letters.letters import Letter, build_letters
 from broker.shares.dead_letters.receiver import COMMIT_SECONDS_MAX, receive
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.moved_clock import client_timestamp_ms
 from storage.lookups import when_cached
 
 if TYPE_CHECKING:
@@ -202,7 +203,7 @@ class DeadLetterWriter:
         self, key: ShareKey, letters: list[Letter], *, copies: bool
     ) -> tuple[bytearray, int]:
         source = self._replicas.partition_by_id(key.topic_id, key.index)
-        timestamp_ms = self._clock.timestamp_ms()
+        timestamp_ms = client_timestamp_ms(self._clock)
         if not copies:
             return build_letters(key, source.topic, letters, b"", timestamp_ms)
 
