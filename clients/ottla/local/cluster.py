@@ -382,7 +382,7 @@ class LocalCluster:
         """SIGKILL all nodes at once, paused ones too, and wait until they are gone."""
         running = self.running()
         for node_id in running:
-            self.signal(node_id, signal.SIGKILL)
+            self._processes[node_id].send(signal.SIGKILL)  # it may have ended meanwhile
         for node_id in running:
             self._gone(node_id)
 
