@@ -45,6 +45,7 @@ from broker.security.sasl.listener import SaslListener
 from broker.security.session import Session
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
+from ottla.core.moved_clock import client_timestamp_ms
 from ottla.core.slicing import TURN_MS
 from ottla.protocol.api import ApiKey
 
@@ -190,7 +191,7 @@ class Connection(asyncio.BufferedProtocol):
         else:
             clock = self._host.clock
             left_ms = ssl.cert_time_to_seconds(tls.getpeercert()["notAfter"]) * 1000
-            left_ms -= clock.timestamp_ms()
+            left_ms -= client_timestamp_ms(clock)
             self._session.authenticate(principal, "SSL", clock.now_ms() + left_ms)
 
     def get_buffer(self, sizehint: int) -> memoryview:
@@ -236,6 +237,10 @@ class Connection(asyncio.BufferedProtocol):
             self._on_empty()
 
     # --- for the server ---
+
+    @property
+    def session(self) -> Session:
+        return self._session
 
     @property
     def is_idle(self) -> bool:

@@ -27,6 +27,7 @@ from broker.network.limits import BufferPool, NetworkLimits, NodeAccount
 from broker.network.pending import contained
 from broker.security.principal_rules import KEEP_NAMES, PrincipalRules
 from broker.security.sasl.listener import SaslListener
+from broker.security.session import Session
 from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError
 from ottla.core.tasks import start_in
@@ -97,6 +98,10 @@ class Server:
     @property
     def connection_count(self) -> int:
         return len(self._connections)
+
+    def sessions(self) -> list[Session]:
+        """The sessions of all open connections."""
+        return [connection.session for connection in self._connections]
 
     def authentications(self) -> Iterator[tuple[str, str, bool, int]]:
         """(listener, mechanism, whether they succeeded, number) of SASL authentications."""

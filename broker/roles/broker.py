@@ -23,6 +23,7 @@ from broker.network.listener import Listener, Server
 from broker.network.opening import open_listeners
 from broker.roles.parts import STOPS, NodeParts
 from broker.security.sasl.credentials import Credentials
+from storage.compaction.compactor import Compactor
 from storage.manager import LogManager
 from storage.work_counts import WorkCounts
 
@@ -37,6 +38,7 @@ class RunningBroker(NamedTuple):
     rooms: BrokerRooms
     logs: LogManager
     server: Server
+    compactor: Compactor | None
 
 
 class BrokerRole:
@@ -106,6 +108,7 @@ class BrokerRole:
         await asyncio.to_thread(logs.mark_running, broker.client.broker_epoch or 0)
         self._parts.start(group, logs.housekeeping.run())
         compaction = WorkCounts()
+        cleaner = None
         if self._parts.settings.storage.compaction:
             cleaner = compactor(broker.live_settings.now, logs, self._parts.vfs, self._parts.clock)
             broker.live_settings.subscribe(
@@ -128,7 +131,9 @@ class BrokerRole:
         server = Server(
             self._listeners(group, broker.services),
             Dispatcher(
-                handlers(telemetry=broker.services.telemetry is not None),
+                self._parts.watch_handlers(
+                    handlers(telemetry=broker.services.telemetry is not None)
+                ),
                 broker.services,
                 broker.quotas,
                 broker.audit,
@@ -143,7 +148,7 @@ class BrokerRole:
         )
         server.connection_delay_ms = broker.connection_rates.delay_ms
         self._parts.metrics.add_broker(broker, logs, server, compaction, self._parts.clock)
-        self._parts.on_broker(RunningBroker(broker, logs, server))
+        self._parts.on_broker(RunningBroker(broker, logs, server, cleaner))
         await server.start()
         # What it is elected for once it is unfenced, it must be able to serve.
         if not await _until(broker.replicas.opened, stop):

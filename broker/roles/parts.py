@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.certificates import Renewed
@@ -14,6 +14,7 @@ from ottla.core.clock import SystemClock
 from storage.vfs import OsVfs
 
 if TYPE_CHECKING:
+    from broker.handlers.spec import Handler
     from broker.internal.server import Admits
     from broker.roles.broker import RunningBroker
 
@@ -35,6 +36,8 @@ class NodeParts:
         """Called once, before the broker serves clients."""
         self.admits_call: Admits | None = None
         """For the internal listener. Only a test sets it."""
+        self.watch_handlers: Callable[[Sequence[Handler]], Sequence[Handler]] = lambda found: found
+        """Returns the handlers that the broker uses. Only a test sets it."""
         self._tasks: list[asyncio.Task[None]] = []
 
     def start(self, group: asyncio.TaskGroup, work: Coroutine[Any, Any, None]) -> None:

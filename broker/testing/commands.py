@@ -21,6 +21,13 @@ COMMANDS: Final = {
     "partitions": "network:partitions",
     "slow_disks": "disk:slow_disks",
     "full_disks": "disk:full_disks",
+    "status": "settling:status",
+    "set_clock": "time_jumps:set_clock",
+    "expire": "time_jumps:expire",
+    "age_logs": "time_jumps:age_logs",
+    "read_users": "clearing:read_users",
+    "clear_metadata": "clearing:clear_metadata",
+    "clear_coordinators": "clearing:clear_coordinators",
 }
 """By name: the module in this room, and the function."""
 

@@ -7,6 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from broker.roles.parts import NodeParts
+from broker.testing.lock_clock import LockClock
+from broker.testing.members import Members
+from ottla.core.moved_clock import MovedClock
 
 if TYPE_CHECKING:
     from broker.roles.broker import RunningBroker
@@ -25,6 +28,11 @@ class ControlledNode:
         self._waiting: list[Callable[[RunningBroker], None]] = []
         self._states: dict[object, Any] = {}
         parts.on_broker = self._note_broker
+        self.clock = MovedClock()
+        self.lock_clock = LockClock()
+        self.members = Members()
+        parts.clock = self.clock
+        parts.watch_handlers = self.members.watch
 
     def state(self, kind: Callable[[ControlledNode], T]) -> T:
         """The node's only `kind`, in which a command keeps its state. The first call creates it."""
@@ -42,5 +50,6 @@ class ControlledNode:
 
     def _note_broker(self, broker: RunningBroker) -> None:
         self.broker = broker
+        broker.rooms.shares.clock = self.lock_clock
         while self._waiting:
             self._waiting.pop(0)(broker)

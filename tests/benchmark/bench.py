@@ -28,6 +28,7 @@ from tests.benchmark.fail_over import fail_over
 from tests.benchmark.groups import coordinator_move, groups
 from tests.benchmark.measure import Brokers, Measure, print_table
 from tests.benchmark.requests import answer, produce_request
+from tests.benchmark.reset import reset
 from tests.benchmark.scrape import scrape
 from tests.benchmark.small import small
 from tests.benchmark.start import start
@@ -204,7 +205,7 @@ def main() -> None:
         "--only",
         default="",
         help="start, produce, large, latency, fail-over or coordinator-move; only by name: groups, "
-        "scrape, small, access",
+        "scrape, small, access, reset",
     )
     parser.add_argument("--json", action="store_true", help="print JSON instead of the table")
     parser.add_argument("--tries", type=int, default=None, help="of each start or fail-over")
@@ -248,6 +249,8 @@ def main() -> None:
         coordinator_move(measures, 1 if options.quick else options.tries or 3)
     if options.only == "scrape":
         scrape(measures, options.tries or 10)
+    if options.only == "reset":
+        reset(measures, options.tries or 20)
     if options.only == "small":
         small(measures, options.tries or tries)
     if options.only == "access":

@@ -27,6 +27,7 @@ from ottla.cli.status_view import (
     status_json,
     status_view,
 )
+from ottla.cli.testing import run_test_cluster
 from ottla.cli.up import up
 from ottla.core.errors import OttlaError
 
@@ -42,6 +43,7 @@ def register(app: typer.Typer) -> None:
     app.command(rich_help_panel=_PANEL)(status)
     app.command(rich_help_panel=_PANEL)(logs)
     app.command(rich_help_panel=_PANEL)(doctor)
+    app.command("test-cluster", rich_help_panel=_PANEL)(run_test_cluster)
 
 
 def down(

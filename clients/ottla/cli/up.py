@@ -133,7 +133,7 @@ def _cluster_to_start(
     from ottla.local.cluster import LocalCluster
     from ottla.local.plan import ClusterPlan, grown, moved, plan_ports
 
-    chosen = dict(_setting(text) for text in settings)
+    chosen = dict(parse_setting(text) for text in settings)
     cluster = LocalCluster.load(data)
     if cluster is None:
         nodes = plan_ports(brokers or DEFAULT_BROKERS, port or DEFAULT_PORT)
@@ -194,7 +194,8 @@ def _check_settings(plan: ClusterPlan, data: Path, chosen: dict[str, str]) -> No
         raise typer.BadParameter(reason, param_hint="--set")
 
 
-def _setting(text: str) -> tuple[str, str]:
+def parse_setting(text: str) -> tuple[str, str]:
+    """The name and the value in an argument of --set."""
     name, separator, value = text.partition("=")
     if not separator or not name.strip():
         raise typer.BadParameter(f"expected KEY=VALUE, not '{text}'", param_hint="--set")

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import json
 import random
+import secrets
 import shutil
 import tempfile
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from datetime import datetime, timedelta
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
 from ottla.client.admin import Admin
+from ottla.client.model import OffsetSpec
 from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import ConfigError, OttlaError
@@ -24,6 +27,8 @@ from ottla.local.health import brokers_seen
 from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, SettingValue, plan_on_ports
 from ottla.local.ports import free_ports
 from ottla.local.secure_files import CLIENTS
+from ottla.testing.clearing import clear
+from ottla.testing.cluster_time import ClusterTime
 from ottla.testing.faults import Faults
 
 _START_TRIES_MAX = 3
@@ -62,6 +67,8 @@ class Cluster(Faults):
         self._local: LocalCluster | None = None
         self._security: Security | None = None
         self._control = Control(lambda: self._cluster)
+        self._time = ClusterTime(self._control)
+        self._first_users: list[str] | None = None  # None: the cluster existed before
         super().__init__(self._control, lambda: self._cluster.plan)
 
     def __enter__(self) -> Self:
@@ -87,6 +94,7 @@ class Cluster(Faults):
         self._local = None
         self._forget_faults()
         self._control.close()
+        self._time, self._first_users = ClusterTime(self._control), None
         if self._temporary is not None:
             shutil.rmtree(self._temporary, ignore_errors=True)
             self._temporary = None
@@ -176,6 +184,7 @@ class Cluster(Faults):
     def resume(self, node_id: int) -> None:
         """SIGCONT: a paused node continues."""
         self._control.resume(node_id)
+        self._time.age_logs()
 
     def start(self, node_id: int, *, wait: bool = True) -> None:
         """Start a node that does not run and, with `wait`, wait until it serves."""
@@ -187,6 +196,7 @@ class Cluster(Faults):
         """Start every node that does not run and wait until all serve."""
         self._control.start_all()
         self._wait_ready()
+        self._time.age_logs()
 
     def restart(self, node_id: int, *, wait: bool = True) -> None:
         """Start a node again. If it runs, it is stopped with SIGTERM first."""
@@ -200,6 +210,7 @@ class Cluster(Faults):
             lambda: node_id in self._brokers_seen(node_id),
             self._start_seconds_max,
         )
+        self._time.age_logs()
 
     def leader(self, topic: str, partition: int) -> int:
         """The broker that leads a partition. If there is none, wait up to 15 s for an election."""
@@ -235,6 +246,78 @@ class Cluster(Faults):
                 raise OttlaError(f"partitions {behind} of {topic} are not in sync")
             time.sleep(_POLL_SECONDS)
 
+    def fresh_topic(
+        self,
+        prefix: str = "test",
+        *,
+        partitions: int | None = None,
+        replication_factor: int | None = None,
+        settings: Mapping[str, SettingValue] | None = None,
+    ) -> str:
+        """Create a topic with an unused name, and return the name once its leaders serve it.
+
+        None stands for the cluster's default.
+        """
+        name = f"{prefix}-{secrets.token_hex(6)}"
+        with self._admin() as admin:
+            admin.create_topic(
+                name,
+                -1 if partitions is None else partitions,
+                -1 if replication_factor is None else replication_factor,
+                {key: _setting_text(value) for key, value in (settings or {}).items()},
+            )
+            created = admin.describe_topic(name).partitions
+            admin.list_offsets({(name, one.index): OffsetSpec.LATEST for one in created})
+        return name
+
+    def advance(
+        self,
+        duration: timedelta = timedelta(0),
+        /,
+        *,
+        weeks: float = 0,
+        days: float = 0,
+        hours: float = 0,
+        minutes: float = 0,
+        seconds: float = 0,
+        milliseconds: float = 0,
+        microseconds: float = 0,
+        heartbeats: bool = True,
+    ) -> None:
+        """Move the brokers' clocks forward, and return when all that is due has expired.
+
+        Group members that are connected stay, as if they had sent heartbeats all the time. With
+        `heartbeats=False`, their sessions age too. Leases and replication keep the real time.
+        """
+        if not isinstance(duration, timedelta):
+            raise ConfigError(f"name the unit, as in advance(seconds={duration!r})")
+        duration += timedelta(days, seconds, microseconds, milliseconds, minutes, hours, weeks)
+        self._time.advance(duration, heartbeats=heartbeats)
+
+    def now(self) -> datetime:
+        """The time of the brokers, in UTC."""
+        return self._time.now()
+
+    def reset(self, *, keep_topics: Iterable[str] = ()) -> None:
+        """Undo what a test did: the cluster is healthy, empty and on real time when this returns.
+
+        It deletes topics, groups, transactions, run-time settings, quotas, ACLs, users and tokens.
+        Close clients first: one that still runs can join its group, or create its topic, again.
+        """
+        node_ids = self.node_ids
+        if self._first_users is None:
+            raise OttlaError(
+                f"reset() would delete data that {self.directory} had before this test; "
+                "use a cluster in a new folder"
+            )
+        kept = [keep_topics] if isinstance(keep_topics, str) else list(keep_topics)
+        self.clear_faults()
+        self._time.reset()
+        for node_id in set(self.running) - set(self._control.awake()):
+            self._control.resume(node_id)
+        self._control.start_all()
+        clear(self._control, node_ids, kept, self._first_users)
+
     @property
     def _cluster(self) -> LocalCluster:
         if self._local is None:
@@ -262,6 +345,7 @@ class Cluster(Faults):
             self._local = LocalCluster.create(self._folder(), self._plan())
             try:
                 self.start_all()
+                self._first_users = self._control.call(1, "read_users") if self._secure else []
                 return
             except (ConfigError, OttlaError) as error:
                 # Another program may take a free port before the node binds it.
@@ -294,3 +378,7 @@ class Cluster(Faults):
             return True
 
         self._cluster.wait_ready(is_ready, self._start_seconds_max)
+
+
+def _setting_text(value: SettingValue) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)

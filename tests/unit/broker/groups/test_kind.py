@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from types import SimpleNamespace
@@ -61,6 +61,9 @@ class Queue(Group):
 
     def tombstones(self) -> list[QueueRecord]:
         return [QueueRecord(self.group_id, None)]
+
+    def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
+        raise NotImplementedError
 
     def next_deadline(self) -> int | None:
         return min(self.members.values(), default=None)

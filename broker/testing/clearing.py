@@ -1,0 +1,137 @@
+"""The commands behind `Cluster.reset`.
+
+They write the same commands and records as the requests of an administrator, so their effects
+survive restarts and failovers. They need no rights, and each is safe to repeat.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Iterable, Sequence
+from dataclasses import astuple
+
+from broker.broker_rooms import BrokerRooms
+from broker.control.commands import in_parts
+from broker.testing.controlled import ControlledNode
+from broker.testing.settling import WAIT_MS_MAX, bounded, broker_of, until_completed, until_settled
+from controller.codec import scram_credential_from_message, scram_credential_message
+from controller.generated import metadata_pb2 as pb
+from controller.state import TOPIC
+from ottla.core.acls import AclFilter
+from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.errors import ErrorCode, ProtocolError
+
+
+def read_users(node: ControlledNode) -> list[str]:
+    """The salted credentials of all users, for `clear_metadata`."""
+    known = broker_of(node).rooms.services.metadata.state.scram_credentials
+    return [
+        scram_credential_message(*key, credential).SerializeToString().hex()
+        for key, credential in known.items()
+    ]
+
+
+async def clear_metadata(
+    node: ControlledNode, keep_topics: Sequence[str], users: Sequence[str]
+) -> None:
+    """Run in one node. Returns when all brokers have applied the changes."""
+    rooms = broker_of(node).rooms
+    async with bounded("clear the metadata"):
+        await _all(
+            _delete_topics(rooms, {*keep_topics, node.parts.settings.audit.topic or ""}),
+            _restore_settings(rooms),
+            _delete_quotas(rooms),
+            _delete_acls(rooms),
+            _restore_users(rooms, users),
+            _delete_tokens(rooms),
+        )
+
+
+async def clear_coordinators(node: ControlledNode) -> None:
+    """Delete the groups and transactional ids that this broker coordinates."""
+    rooms = broker_of(node).rooms
+    async with bounded("delete groups and transactions"):
+        await _all(_delete_groups(rooms), _delete_transactions(rooms))
+
+
+async def _delete_topics(rooms: BrokerRooms, kept: set[str]) -> None:
+    topics = rooms.services.metadata.state.topics.values()
+    ids = [one.topic_id for one in topics if not one.internal and one.name not in kept]
+    _check((one.code, one.message) for one in await rooms.client.delete_topics(ids, WAIT_MS_MAX))
+
+
+async def _restore_settings(rooms: BrokerRooms) -> None:
+    configs = rooms.services.metadata.state.configs
+    wanted: dict[tuple[str, str], dict[str, str]] = {key: {} for key in configs if key[0] != TOPIC}
+    for topic in (rooms.groups.topic, rooms.transactions.topic, rooms.share_coordinator.topic):
+        if topic.metadata is not None:
+            wanted[TOPIC, topic.name] = topic.first_settings
+    for key, values in wanted.items():
+        if configs.get(key, {}) != values:
+            changes = [ConfigChange(name, ConfigOperation.SET, values[name]) for name in values]
+            await rooms.client.configs.alter(
+                *key, changes, replace_all=True, timeout_ms=WAIT_MS_MAX
+            )
+
+
+async def _delete_quotas(rooms: BrokerRooms) -> None:
+    quotas = rooms.services.metadata.state.quotas
+    for part in in_parts([(entity, dict.fromkeys(values)) for entity, values in quotas.items()]):
+        _check(await rooms.client.quotas.alter(part, validate_only=False, timeout_ms=WAIT_MS_MAX))
+
+
+async def _delete_acls(rooms: BrokerRooms) -> None:
+    filters = [AclFilter(*astuple(acl)) for acl in rooms.services.metadata.state.acls]
+    _check((one.code, one.message) for one in await rooms.client.acls.delete(filters, WAIT_MS_MAX))
+
+
+async def _restore_users(rooms: BrokerRooms, users: Sequence[str]) -> None:
+    messages = [pb.ScramCredentialRecord.FromString(bytes.fromhex(text)) for text in users]
+    wanted = {(one.user, one.mechanism): scram_credential_from_message(one) for one in messages}
+    credentials = rooms.services.metadata.state.scram_credentials
+    known = {(user, int(mechanism)): one for (user, mechanism), one in credentials.items()}
+    changed = [key for key in {**known, **wanted} if known.get(key) != wanted.get(key)]
+    # One command may not both set and remove credentials of the same user.
+    for mechanism in {key[1] for key in changed}:
+        for part in in_parts([(*key, wanted.get(key)) for key in changed if key[1] == mechanism]):
+            _check((await rooms.client.users.alter(part, WAIT_MS_MAX)).values())
+
+
+async def _delete_tokens(rooms: BrokerRooms) -> None:
+    for token in [*rooms.services.metadata.state.delegation_tokens.values()]:
+        await rooms.client.tokens.expire(token.token_id, token.owner, -1, WAIT_MS_MAX)
+
+
+async def _delete_groups(rooms: BrokerRooms) -> None:
+    runtime = rooms.groups.runtime
+    deletions = []
+    # Nothing is awaited in this loop, so that no member can join before its group is deleted.
+    for index in runtime.indexes:
+        runtime.tell(index, lambda machine, turn: machine.remove_all_members(turn))
+        if (machine := runtime.machine_at(index)) is None:
+            continue
+        group_ids = {*machine.groups, *machine.offsets.group_ids, *machine.pending.groups}
+        deletions += [rooms.groups.delete(group_id) for group_id in group_ids]
+    await _all(*deletions, until_settled(runtime, rooms))
+
+
+async def _delete_transactions(rooms: BrokerRooms) -> None:
+    runtime = rooms.transactions.runtime
+    while any(machine.transactions for machine in runtime.machines()):
+        for index in runtime.indexes:
+            runtime.tell(index, lambda machine, turn: machine.abort_or_forget_all(turn))
+        await until_completed(rooms)
+        await asyncio.sleep(0)
+
+
+async def _all(*steps: Awaitable[None]) -> None:
+    """Let all steps end, so that none runs during the next test. Then raise the first error."""
+    for result in await asyncio.gather(*steps, return_exceptions=True):
+        if isinstance(result, BaseException):
+            raise result
+
+
+def _check(results: Iterable[tuple[ErrorCode, str | None]]) -> None:
+    for code, message in results:
+        if code is not ErrorCode.NONE:
+            raise ProtocolError(code, message)
