@@ -71,8 +71,8 @@ def failure(request: Request, code: ErrorCode, topic: str | None) -> Callable[[]
         return _close
     response = request.error_response(code, MESSAGE)
     if key is ApiKey.DESCRIBE_LOG_DIRS and request.version < 3:
-        folders = request.services.settings.identity.log_dirs
-        response.results = [DescribeLogDirsResult(int(code), folder) for folder in folders]
+        folders = request.services.replicas.log_manager.directories
+        response.results = [DescribeLogDirsResult(int(code), one.path) for one in folders]
     received = type(response).decode(response.encode(request.version), request.version)
     return (lambda: response) if _has_error(received) else None
 

@@ -47,7 +47,7 @@ class RequestFaults:
 
     def apply(self, faults: Sequence[Mapping[str, Any]], dispatcher: Dispatcher) -> None:
         ended = self._rules
-        self._rules = {one["id"]: ended.pop(one["id"], None) or self._rule(one) for one in faults}
+        self._rules = {one["id"]: ended.pop(one["id"], self._rule(one)) for one in faults}
         for rule in ended.values():
             if isinstance(rule.effect, Delay):
                 rule.effect.end()

@@ -28,7 +28,7 @@ def error_named(error: ErrorCode | str | int) -> ErrorCode:
     return code
 
 
-def check_topic(api: ApiSpec, topic: str | None) -> None:
+def check_topic(api: ApiSpec, topic: object) -> None:
     if topic is None:
         return
     if not isinstance(topic, str) or not topic:
@@ -39,12 +39,12 @@ def check_topic(api: ApiSpec, topic: str | None) -> None:
         raise ConfigError(f"{api.name} requests cannot be chosen by topic; leave topic out")
 
 
-def check_times(times: int | None) -> None:
+def check_times(times: object) -> None:
     if times is not None and (not isinstance(times, int) or times < 1):
         raise ConfigError(f"times must be a whole number from 1, or None, not {times!r}")
 
 
-def check_seconds(seconds: float) -> None:
+def check_seconds(seconds: object) -> None:
     if not isinstance(seconds, int | float) or not 0 < seconds <= SECONDS_MAX:
         raise ConfigError(f"seconds must be above 0 and at most {SECONDS_MAX}, not {seconds!r}")
 

@@ -59,7 +59,7 @@ class Broker:
     def __init__(self, folder: Path, key: ApiKey, **fault: Any) -> None:
         self.key, self.world = key, World()
         (self.orders,), (self.invoices,) = map(self.world.add_topic, ("orders", "invoices"))
-        self.world.services.settings.identity = SimpleNamespace(log_dirs=["/log"])
+        self.world.log_manager = SimpleNamespace(directories=[SimpleNamespace(path="/log")])
         self.dispatcher = Dispatcher(handlers(telemetry=True), self.world.services)
         self.tally = Tally(folder, 1)
         self.tally.open()
