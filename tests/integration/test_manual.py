@@ -181,6 +181,8 @@ def test_the_python_examples_run(cluster: Cluster, monkeypatch: pytest.MonkeyPat
     examples = [block for file in PAGES for block in blocks(file, "python")]
     assert len(examples) >= 2
     for example in examples:
+        if re.match(r"# \w+\.py\n", example):
+            continue  # a file of a project: serving/test_examples.py runs it
         names: dict[str, object] = {"confluent_kafka": confluent_kafka, "__name__": "example"}
         exec(compile(example, "README", "exec"), names)
         for name, test in names.items():

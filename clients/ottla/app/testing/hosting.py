@@ -16,7 +16,8 @@ from ottla.app.connection import Connection
 from ottla.app.sender import Sender
 from ottla.app.testing.journal import Journal
 from ottla.app.testing.run import Run
-from ottla.app.testing.topics import CLIENT_ID, Topics
+from ottla.app.testing.topics import Topics
+from ottla.local.control import EXEMPT_CLIENT_ID
 
 if TYPE_CHECKING:
     from ottla.app.application import App
@@ -47,7 +48,7 @@ def hosted(
         stack.callback(app.observers.remove, journal)
         topics = stack.enter_context(contextlib.closing(Topics(cluster)))
         topics.begin(name for one in listeners for name in (*one.topics, one.to) if name)
-        sender = Sender(Connection(CLIENT_ID, cluster.bootstrap, access))
+        sender = Sender(Connection(EXEMPT_CLIENT_ID, cluster.bootstrap, access))
         stack.callback(sender.close)
         loop = _shared_loop()
         _finish(app.start(), loop)

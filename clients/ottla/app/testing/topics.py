@@ -1,4 +1,4 @@
-"""A test's own access to the topics of a cluster. All methods block."""
+"""A test's own access to the topics of a cluster. `Cluster.fail` and `Cluster.delay` spare it."""
 
 from __future__ import annotations
 
@@ -15,12 +15,11 @@ from ottla.client.model import NewTopic, OffsetSpec
 from ottla.client.offsets import TopicPartition
 from ottla.client.options import ClientOptions
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.local.control import EXEMPT_CLIENT_ID
 
 if TYPE_CHECKING:
     from ottla.testing import Cluster
 
-CLIENT_ID: Final = "ottla-testing"
-"""`Cluster.fail` and `Cluster.delay` spare this client, so their faults reach only the app."""
 POLL_SECONDS: Final = 0.02
 _REQUEST_SECONDS_MAX: Final = 15.0
 
@@ -30,7 +29,7 @@ class Topics:
 
     def __init__(self, cluster: Cluster) -> None:
         options = ClientOptions.make(_REQUEST_SECONDS_MAX, security=cluster.security)
-        self._options = replace(options, client_id=CLIENT_ID)
+        self._options = replace(options, client_id=EXEMPT_CLIENT_ID)
         self._bootstrap = cluster.bootstrap
         self._admin = Admin(self._bootstrap, options=self._options)
         self._starts: dict[TopicPartition, int] = {}

@@ -1,0 +1,113 @@
+"""The parts of ottla.app.serving that need no cluster."""
+
+import asyncio
+import contextlib
+import logging
+import socket
+import sys
+from urllib.request import urlopen
+
+import pytest
+from prometheus_client import REGISTRY
+
+from ottla.app import App
+from ottla.app.serving import metrics
+from ottla.app.serving.loading import load_app
+from ottla.app.serving.log import ReadableFormatter
+from ottla.app.serving.status_port import CONNECTIONS_MAX, status_port
+from ottla.cli import target
+from ottla.cli.main import run
+from ottla.core.addresses import Address
+from ottla.core.errors import ConfigError, OttlaError
+
+APP = "from ottla.app import App\napp = App('one')\n"
+LOOPBACK = Address("127.0.0.1", 0)
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", sys.path[:])
+    monkeypatch.setattr(target, "typed", {})
+    yield tmp_path
+    for name in ("mine", "mine.main"):
+        sys.modules.pop(name, None)
+
+
+@pytest.mark.parametrize("reference", ["mine.main:app", "mine.main", "mine/main.py"])
+def test_an_app_is_found_by_its_module_or_file(project, reference):
+    (project / "mine").mkdir()
+    (project / "mine/__init__.py").write_text(APP)
+    (project / "mine/main.py").write_text("from . import app")
+    assert load_app(reference).name == "one"
+
+
+@pytest.mark.parametrize(
+    ("source", "arguments", "expected"),
+    [
+        (APP, "yours.main:app", "there is no module 'yours.main'"),
+        (APP, "yours.py", "there is no file"),
+        (APP, ":app", "'' is not a module"),
+        (APP, "mine:ap", "called 'ap'; run mine:app"),
+        (APP, "mine:app", "has no listener"),
+        (APP + "two = App('two')", "mine", "several apps; run mine:app or mine:two"),
+        (APP + "app.bootstrap = 'a'", "mine --cluster b", "chooses the cluster a"),
+        ("app = 1", "mine:app", "mine.py has no ottla.app.App"),
+        ("\nimport min", "mine:app", 'mine.py", line 2'),
+        ("def (", "mine:app", "see the SyntaxError above"),
+    ],
+)
+def test_ottla_run_explains_a_mistake(project, capsys, source, arguments, expected):
+    (project / "mine.py").write_text(source)
+    assert run(["run", *arguments.split()]) == 1
+    errors = capsys.readouterr().err
+    assert expected in errors
+    assert "importlib" not in errors
+
+
+def test_run_inside_a_loop_names_the_alternative():
+    app = App("one", config={"no.such": 1})
+    app.listener("orders")(lambda order: None)
+
+    async def main():
+        app.run()
+
+    with pytest.raises(OttlaError, match="async with app"):
+        asyncio.run(main())
+
+
+def test_a_record_cannot_imitate_an_event_or_control_the_terminal():
+    error = ValueError("ü\x1b[2J\r\n2026 INFO forged")
+    entry = logging.makeLogRecord({"msg": "failed", "exc_info": (ValueError, error, None)})
+    lines = ReadableFormatter().format(entry).splitlines()
+    assert lines[1:] == ["    ValueError: ü\\x1b[2J\\r", "    2026 INFO forged"]
+
+
+def test_topics_beyond_the_limit_share_one_series(monkeypatch):
+    monkeypatch.setattr(metrics, "TOPICS_MAX", 1)
+    counts = metrics.Metrics("capped")
+    for topic in "abcad":
+        counts.sent(topic, 1)
+    assert [
+        REGISTRY.get_sample_value("ottla_app_sent_records_total", {"app": "capped", "topic": topic})
+        for topic in ("a", "b", "(other)")
+    ] == [2, None, 3]
+
+
+def test_the_port_serves_metrics_beside_a_silent_client():
+    with status_port(LOOPBACK, lambda: True) as address, socket.create_connection(address):
+        for _ in range(CONNECTIONS_MAX + 1):
+            with urlopen(f"http://{address}/metrics", timeout=30) as response:
+                assert b"ottla_app_handled_records_total" in response.read()
+        with pytest.raises(OSError, match="404"):
+            urlopen(f"http://{address}/", timeout=30)
+        with pytest.raises(ConfigError, match="choose another port"), status_port(address, bool):
+            pass
+
+
+def test_the_port_refuses_connections_beyond_its_limit():
+    with status_port(LOOPBACK, lambda: True) as address, contextlib.ExitStack() as stack:
+        for _ in range(CONNECTIONS_MAX):
+            stack.enter_context(socket.create_connection(address))
+        with pytest.raises(OSError):
+            urlopen(f"http://{address}/health", timeout=30)
