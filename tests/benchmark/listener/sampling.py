@@ -1,0 +1,103 @@
+"""Runs one program in a process of its own, and measures a window of its steady state."""
+
+import multiprocessing
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from multiprocessing.connection import Connection
+
+from confluent_kafka import Producer
+
+from ottla.client.admin import Admin
+from ottla.client.model import OffsetSpec
+from tests.benchmark.listener.programs import Program
+from tests.benchmark.listener.work import INPUT, KEYS, PARTITIONS, Job, order_record
+
+RECORDS = 2_000_000
+WARM_UP_SECONDS = 0.2
+WINDOW_SECONDS = 0.8
+_PREFETCHED_MAX = 300_000
+"""A window ends this far before the end of the input, while the client still pays for fetches."""
+_WAIT_SECONDS_MAX = 30.0
+
+_processes = multiprocessing.get_context("forkserver")
+_processes.set_forkserver_preload([__name__, "faststream.confluent", "faststream.kafka"])
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    records_per_second: float
+    cpu_microseconds: float
+    """Per record, of all threads of the program. The broker does not count."""
+
+
+def fill(admin: Admin, bootstrap: str) -> None:
+    """Write the input that all runs read."""
+    admin.create_topic(INPUT, partitions=PARTITIONS, replication_factor=1)
+    producer = Producer({"bootstrap.servers": bootstrap, "delivery.report.only.error": True})
+    records = [order_record(number) for number in range(50 * KEYS)]
+    for _ in range(RECORDS // len(records)):
+        for value, key in records:
+            producer.produce(INPUT, value, key)
+        producer.flush(_WAIT_SECONDS_MAX)
+    assert _stored(admin, INPUT) >= RECORDS, "the broker did not accept the input"
+
+
+def measure(admin: Admin, program: Program, job: Job) -> Sample:
+    """A program that is at least once must also answer and commit the records that it counted."""
+    if job.to is not None:
+        admin.create_topic(job.to, partitions=PARTITIONS, replication_factor=1)
+    results, child_end = _processes.Pipe(duplex=False)
+    process = _processes.Process(target=_run, args=(program, job, child_end), daemon=True)
+    process.start()
+    child_end.close()
+    try:
+        assert results.poll(_WAIT_SECONDS_MAX), f"{program.name} handles no records"
+        sample, handled = results.recv()
+        if program.is_at_least_once:
+            _wait(
+                f"the commits of {program.name}",
+                lambda: sum(admin.committed_offsets(job.group).values()) >= handled,
+            )
+            assert job.to is None or _stored(admin, job.to) >= handled, "answers are missing"
+    finally:
+        process.kill()
+        process.join()
+        results.close()
+    if job.to is not None:
+        admin.delete_topic(job.to)
+    return sample
+
+
+def _run(program: Program, job: Job, results: Connection) -> None:
+    threading.Thread(target=_watch, args=(job, results), daemon=True).start()
+    program.run(job)
+
+
+def _watch(job: Job, results: Connection) -> None:
+    _wait("the first records", lambda: job.handled > 2)
+    time.sleep(WARM_UP_SECONDS)
+    first, began_at, cpu_before = job.handled, time.monotonic(), time.process_time()
+
+    def is_over() -> bool:
+        is_due = time.monotonic() - began_at >= WINDOW_SECONDS
+        return job.handled > (first if is_due else RECORDS - _PREFETCHED_MAX)
+
+    _wait("further records", is_over)
+    last, ended_at, cpu_after = job.handled, time.monotonic(), time.process_time()
+    records = last - first
+    sample = Sample(records / (ended_at - began_at), 1e6 * (cpu_after - cpu_before) / records)
+    results.send((sample, last))
+
+
+def _stored(admin: Admin, topic: str) -> int:
+    ends = admin.list_offsets({(topic, index): OffsetSpec.LATEST for index in range(PARTITIONS)})
+    return sum(end.offset or 0 for end in ends.values())
+
+
+def _wait(what: str, is_done: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + _WAIT_SECONDS_MAX
+    while not is_done():
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        time.sleep(0.02)
