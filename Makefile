@@ -124,7 +124,7 @@ bench-scale: $(VENV)/.benchmark-ready ## Measure throughput with 1 to 9 brokers,
 bench-silence: $(READY) $(KAFKA_JARS)/.ready ## Measure how long a silent node stops writes; TRIES=n ONLY=faults CLIENTS=a,b; as root, needs java and mvn
 	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.benchmark.silence $(if $(TRIES),--tries $(TRIES)) $(if $(ONLY),--only '$(ONLY)') $(if $(CLIENTS),--clients $(CLIENTS))
 
-# The library that draws is of no use to anything else, and so is installed where it is first needed.
+# Only benchmarks need these libraries, so they are installed on first use.
 $(VENV)/.benchmark-ready: $(READY) pyproject.toml
 	$(BIN)/python -m pip install -q --disable-pip-version-check -c constraints.txt --group benchmark
 	@touch $@
@@ -133,8 +133,13 @@ $(VENV)/.benchmark-ready: $(READY) pyproject.toml
 bench-compare: $(VENV)/.benchmark-ready $(KAFKA_JARS)/.ready ## Ottla and Apache Kafka side by side; ONLY=a,b ROUNDS=n MINUTES=n AIMS=1 SHORT=1 RENDER=1 PEER=command; needs java and mvn
 	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.benchmark.compare $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SHORT),--short) $(if $(AIMS),--aims) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RENDER),--render) $(if $(SUSTAINED_MINUTES),--sustained-minutes $(SUSTAINED_MINUTES))
 
-chaos: $(READY) ## Break a cluster at random under load and account for everything; MINUTES=n SEED=s SECURE=1 LOAD=n KINDS=a,b
-	@PYTHONPATH=. $(BIN)/python -m tests.chaos $(if $(SECONDS),--seconds $(SECONDS),--minutes $(or $(MINUTES),2)) $(if $(SEED),--seed $(SEED)) $(if $(CLOCK),--clock) $(if $(LOAD),--load $(LOAD)) $(if $(KINDS),--kinds '$(KINDS)') $(if $(SECURE),--secure)
+.PHONY: bench-listener
+bench-listener: $(VENV)/.benchmark-ready ## A listener of ottla.app beside FastStream and a confluent-kafka loop; ROUNDS=n ONLY=listener
+	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.listener $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only '$(ONLY)')
+
+LISTENER_CHAOS = tests.chaos.listener --app $(APP) $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(PLANTED),--planted $(PLANTED))
+chaos: $(READY) ## Break a cluster at random under load and account for everything; MINUTES=n SEED=s SECURE=1 LOAD=n KINDS=a,b APP=listener|exactly-once
+	@PYTHONPATH=. $(BIN)/python -m $(if $(APP),$(LISTENER_CHAOS),tests.chaos) $(if $(SECONDS),--seconds $(SECONDS),--minutes $(or $(MINUTES),2)) $(if $(SEED),--seed $(SEED)) $(if $(CLOCK),--clock) $(if $(LOAD),--load $(LOAD)) $(if $(KINDS),--kinds '$(KINDS)') $(if $(SECURE),--secure)
 
 .PHONY: damage
 damage: $(READY) ## Damage the files of one node, cut its power or move its clock, and account for everything; as root
