@@ -114,8 +114,9 @@ def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
     """Wait until all brokers that respond know where the group starts. Else they skip records."""
     deadline = time.monotonic() + _REQUEST_SECONDS
     for broker in admin.describe_cluster(request_timeout=_REQUEST_SECONDS).result().nodes:
+        options = {"broker": broker.id, "request_timeout": _ONE_BROKER_SECONDS}
         with contextlib.suppress(KafkaException):
-            while _settings(admin, "group", group, broker.id)[_START].value != start:
+            while _settings(admin, "group", group, **options)[_START].value != start:
                 if time.monotonic() > deadline:
                     raise ConfigError(f"broker {broker.id} has not applied {_START}; start again")
                 time.sleep(0.02)
@@ -147,10 +148,10 @@ def _create(admin: AdminClient, topic: str, settings: dict[str, str]) -> None:
             raise
 
 
-def _settings(admin: AdminClient, kind: str, name: str, broker: int = -1) -> dict[str, Any]:
+def _settings(admin: AdminClient, kind: str, name: str, **options: float) -> dict[str, Any]:
     resource = ConfigResource(kind, name)
-    timeout = _REQUEST_SECONDS if broker < 0 else _ONE_BROKER_SECONDS
-    response = admin.describe_configs([resource], request_timeout=timeout, broker=broker)[resource]
+    options.setdefault("request_timeout", _REQUEST_SECONDS)
+    response = admin.describe_configs([resource], **options)[resource]
     try:
         return dict(response.result())
     except KafkaException as error:
