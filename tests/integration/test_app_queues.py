@@ -209,6 +209,16 @@ def test_a_listener_waits_for_the_schema_registry(cluster, queue):
     assert scene.read(scene.dlt) == []
 
 
+def test_an_oversized_answer_and_a_foreign_copy_are_dead_letters(cluster):
+    scene = Scene(cluster)
+    scene.send(["small", "large"])
+    scene.listener()(lambda job: job * 500_000 if job == b"large" else job)
+    with scene.running():
+        scene.app.send_sync(f"{scene.name}.{scene.name}.retry", "foreign")
+        scene.expect(scene.dlt, ["large", "foreign"])
+        scene.expect(scene.out, ["small"])
+
+
 def test_a_record_that_kills_its_workers_is_the_only_dead_letter(cluster):
     scene = Scene(cluster)
     scene.configure("share.delivery.count.limit=4")

@@ -39,7 +39,7 @@ class AvroSerde:
             _read_py.schemaless_reader(io.BytesIO(data[5:]), schema)
         return self._convert(self._deserializer(data))
 
-    def serializer(self, settings: dict[str, Any]) -> AvroSerializer:
+    def serializer(self, settings: dict[str, Any]) -> Any:
         kept = (*_NATIVE, Decimal) if self._schema else _NATIVE
         schema = self._schema or json.dumps(derive_schema(self._kind))
         return AvroSerializer(

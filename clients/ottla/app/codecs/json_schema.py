@@ -31,7 +31,7 @@ class JsonSerde:
             self._validate(data)
         return self._model.from_json(data[5:].removeprefix(BOM_UTF8))
 
-    def serializer(self, settings: dict[str, Any]) -> JSONSerializer:
+    def serializer(self, settings: dict[str, Any]) -> Any:
         return JSONSerializer(
             self._schema, self._registry, lambda value, _: json.loads(to_json(value)), settings
         )

@@ -39,7 +39,7 @@ def model_of(kind: Any) -> Model:
     return Model(
         msgspec.json.Decoder(kind, dec_hook=_to_pydantic).decode,
         lambda value: msgspec.convert(value, kind, str_keys=True, dec_hook=_to_pydantic),
-        lambda: msgspec.json.schema(kind, schema_hook=lambda cls: cls.model_json_schema()),
+        lambda: msgspec.json.schema(kind, schema_hook=_pydantic_schema),
     )
 
 
@@ -86,6 +86,13 @@ def _parts(node: object, seen: set[int]) -> Iterator[object]:
 
 def _to_pydantic(kind: Any, value: object) -> Any:
     return value if kind is object else kind.__pydantic_validator__.validate_python(value)
+
+
+def _pydantic_schema(kind: Any) -> dict[str, Any]:
+    schema: dict[str, Any] = {} if kind is object else kind.model_json_schema()
+    if "$defs" in schema:  # its references would not resolve inside another schema
+        raise TypeError(f"{type_name(kind)} has nested models; make the outer type a model too")
+    return schema
 
 
 def _pydantic_fields(value: Any) -> Any:

@@ -20,5 +20,5 @@ class ProtobufSerde:
     def read(self, data: bytes, schema_id: int) -> Any:
         return self._deserializer(data)
 
-    def serializer(self, settings: dict[str, Any]) -> ProtobufSerializer:
+    def serializer(self, settings: dict[str, Any]) -> Any:
         return ProtobufSerializer(self._kind, self._registry, settings)
