@@ -8,12 +8,15 @@ from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from itertools import islice
+from operator import length_hint
 from time import monotonic
 from typing import Any, Final, TypeAlias
 
 from confluent_kafka import Message
 
 from ottla.app.codecs import SchemaPending, UndecodableError, codec_for
+from ottla.app.codecs.plain import bare_encoder
 from ottla.app.listener import Listener
 from ottla.app.records import Answer, HeaderList, Record, header_list, key_bytes
 from ottla.app.runner import Services
@@ -23,9 +26,11 @@ Source: TypeAlias = "Message | list[Message]"
 Output: TypeAlias = tuple[Source, str, bytes | None, bytes | None, HeaderList | None, int]
 """Source, topic, value, key, headers, partition. A plain tuple, since each answer needs one."""
 
+_UNREADABLE: Final[HeaderList] = []
 ANY_PARTITION: Final = -1
 RUN_SECONDS: Final = 0.004
 """How long a handler that never suspends may occupy the loop."""
+_CALLS_PER_CLOCK_READING: Final = 16
 
 
 class Work:
@@ -81,6 +86,10 @@ class Caller:
         except ConfigError as error:
             raise ConfigError(f"listener {listener.name}: {error}") from None
         self._decode, self._encode = reading.decode, writing.encode
+        self._parse = reading.parse or reading.decode
+        self._has_plain_answers = listener.to is not None and writing.format is None
+        self._usual_answer: tuple[type | None, Callable[[Any], bytes | None]] = None, bytes
+        """The type of the latest answer, and its encoder."""
         self._listener = listener
         self._tracer = services.tracer
         self._is_async = listener.is_async
@@ -119,32 +128,37 @@ class Caller:
 
     async def _call_each(self, work: Work, stage: Stage, ends_at: float) -> None:
         """The fast path: `_call` for each record, with the usual case written out."""
-        function, to, is_async = self._listener.function, self._listener.to, self._is_async
-        decode, encode, wants_record = self._decode, self._encode, self._wants_record
+        function, to, is_async = self._listener.function, self._listener.to or "", self._is_async
+        parse, wants_record = self._parse, self._wants_record
         outputs, staged = work.outputs, stage.outputs
-        for message in work.todo:
-            try:
-                value = decode(message.value())
-            except SchemaPending:
-                value = await self._with_schema(work, decode, message.value())
-            if wants_record:
-                value = _record(message, value, work.attempt)
-            stage.source = message
-            result = await function(value) if is_async else function(value)
-            if result is None:
-                pass
-            elif to is None or staged or type(result) is Answer:
-                staged += await self._with_schema(work, self._answers, message, result)
-            else:
+        kind, dump = self._usual_answer
+        while length_hint(work.todo):
+            for message in islice(work.todo, _CALLS_PER_CLOCK_READING):
                 try:
-                    data = encode(result, to)
-                except SchemaPending:
-                    data = await self._with_schema(work, encode, result, to)
-                outputs.append((message, to, data, message.key(), None, ANY_PARTITION))
-            if staged:
+                    value = parse(message.value())
+                except Exception:
+                    value = await self._with_schema(work, self._decode, message.value())
+                if wants_record:
+                    value = _record(message, value, work.attempt)
+                stage.source = message
+                result = await function(value) if is_async else function(value)
+                if result is None and not staged:
+                    continue
+                if type(result) is kind and not staged:
+                    try:
+                        outputs.append(
+                            (message, to, dump(result), message.key(), None, ANY_PARTITION)
+                        )
+                        continue
+                    except Exception:
+                        pass  # `_answers` explains the error
+                if result is not None:
+                    staged += await self._with_schema(work, self._answers, message, result)
+                    if self._has_plain_answers and type(result) not in (kind, Answer):
+                        kind, dump = self._usual_answer = type(result), bare_encoder(type(result))
                 outputs += staged
                 staged.clear()
-            if is_async and monotonic() > ends_at:
+            if monotonic() > ends_at:
                 return
 
     async def _call(self, work: Work, stage: Stage, source: Source) -> None:
@@ -221,11 +235,13 @@ def sources_of(output: Output) -> Sequence[Message]:
 def headers_of(message: Any) -> list[tuple[str, bytes | None]]:
     """The headers of a fetched record. Raises UndecodableError."""
     try:
-        return message.headers() or []
+        headers = message.headers()
     except (UnicodeDecodeError, SystemError):
         # confluent-kafka keeps the half-built list, and reading that would crash the process.
-        message.set_headers([])
-        raise UndecodableError("the name of a header is not UTF-8") from None
+        message.set_headers(headers := _UNREADABLE)
+    if headers is _UNREADABLE:
+        raise UndecodableError("the name of a header is not UTF-8")
+    return headers or []
 
 
 def _record(message: Any, value: object, attempt: int) -> Record[object]:

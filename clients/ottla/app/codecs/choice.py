@@ -25,6 +25,8 @@ class Codec:
     encode: Callable[[Any, str], bytes | None]
     """Receives the value and the topic. EncodeError: the value is at fault."""
     format: Format | None = None
+    parse: Callable[[Any], Any] | None = None
+    """The library's function inside `decode`, for hot loops. If it raises, `decode` decides."""
 
 
 def codec_for(annotation: Any, registry: SchemaRegistry | None = None) -> Codec:
@@ -45,7 +47,8 @@ def _codec(annotation: Any, registry: SchemaRegistry, is_written: bool = False) 
     kind, is_optional, format = _split(annotation)
     try:
         if format is None:
-            return Codec(plain.decoder(kind, is_optional), plain.encode)
+            decode, parse = plain.decoders(kind, is_optional)
+            return Codec(decode, plain.encode, parse=parse)
         framed = Framed(kind, is_optional, format, registry)
         if is_written:
             framed.check_writing()

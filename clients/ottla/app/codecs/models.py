@@ -32,7 +32,7 @@ def model_of(kind: Any) -> Model:
 
         adapter = TypeAdapter(kind)
         adapter.rebuild()  # reports names that cannot be resolved
-        return Model(adapter.validate_json, adapter.validate_python, adapter.json_schema)
+        return Model(adapter.validator.validate_json, adapter.validate_python, adapter.json_schema)
     for part in _parts(nodes.type_info(kind), set()):
         if isinstance(part, nodes.CustomType) and not (part.cls is object or is_pydantic(part.cls)):
             raise TypeError(f"{type_name(part.cls)} has no JSON form")
@@ -59,6 +59,14 @@ def to_json(value: Any) -> bytes:
     if hasattr(value, "__pydantic_serializer__"):
         return bytes(value.__pydantic_serializer__.to_json(value, by_alias=True))
     return _encoder.encode(value)
+
+
+def json_writer(kind: Any) -> Callable[[Any], bytes]:
+    """`to_json` for values of exactly this type."""
+    if hasattr(kind, "__pydantic_serializer__"):
+        write = kind.__pydantic_serializer__.to_json
+        return lambda value: write(value, by_alias=True)
+    return _encoder.encode
 
 
 def to_builtins(value: Any, kept: tuple[type, ...]) -> Any:

@@ -8,11 +8,13 @@ from enum import Enum
 from typing import Annotated, Any, Literal, get_args, get_origin
 
 from ottla.app.codecs.errors import EncodeError, UndecodableError, reason, type_name
-from ottla.app.codecs.models import is_protobuf, model_of, to_json
+from ottla.app.codecs.models import is_protobuf, json_writer, model_of, to_json
 
 
-def decoder(kind: Any, is_optional: bool) -> Callable[[bytes | None], Any]:
-    """TypeError or NameError: the type is not supported."""
+def decoders(
+    kind: Any, is_optional: bool
+) -> tuple[Callable[[bytes | None], Any], Callable[[Any], Any]]:
+    """`Codec.decode` and `Codec.parse`. TypeError or NameError: the type is not supported."""
     parse: Callable[[bytes], Any]
     is_json = False
     base = get_args(kind)[0] if get_origin(kind) is Annotated else kind
@@ -46,7 +48,7 @@ def decoder(kind: Any, is_optional: bool) -> Callable[[bytes | None], Any]:
                 text += "; if it uses a schema registry, annotate it as in Annotated[T, Avro()]"
             raise UndecodableError(text) from error
 
-    return decode
+    return decode, parse
 
 
 def _is_choice_of_texts(kind: Any) -> bool:
@@ -76,6 +78,17 @@ def encode(value: Any, topic: str = "") -> bytes | None:
         return to_json(value)
     except Exception as error:
         raise unencodable(value, topic, error) from error
+
+
+def bare_encoder(kind: type) -> Callable[[Any], bytes | None]:
+    """`encode` for values of exactly this type, with the errors of the library."""
+    if kind is str:
+        return str.encode
+    if issubclass(kind, (bytes, bytearray, memoryview)):
+        return bytes
+    if issubclass(kind, str) or hasattr(kind, "SerializeToString"):
+        return encode
+    return json_writer(kind)
 
 
 def unencodable(value: object, topic: str, error: Exception) -> EncodeError:
