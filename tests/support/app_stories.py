@@ -9,6 +9,7 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from subprocess import PIPE, Popen
 
@@ -45,9 +46,9 @@ class Scene:
         self.config, self.name, self.security = config, name, security
         self.out, self.dlt = f"{name}.out", f"{name}.dlt"
 
-    def app(self, config=None):
+    def app(self, config=None, **options):
         quick = {"topic.metadata.refresh.interval.ms": 1000}
-        return App(self.name, config={**self.config, **quick, **(config or {})})
+        return App(self.name, config={**self.config, **quick, **(config or {})}, **options)
 
     def create(self, topic, partitions=1, configs=None):
         with Admin(self.config["bootstrap.servers"], security=self.security) as admin:
@@ -164,8 +165,7 @@ async def a_zombie_is_fenced_and_joins_again(scene, exactly_once=False):
             assert zombie.wait(SECONDS_MAX) == 0
         finally:
             zombie.kill()
-    answers = scene.numbers(scene.out)
-    assert (answers if exactly_once else sorted(set(answers))) == [1, 2, 3]
+    assert scene.numbers(scene.out) == [1, 2, 3]
     assert scene.numbers(scene.dlt) == [0]
 
 
@@ -388,6 +388,30 @@ async def listeners_wait_for_their_topics_and_pass_tombstones_on(scene):
         (scene.out, b"\xff!", Order(1), {"h": "ü".encode()}),
         (scene.out, b"\xff!", None, {}),
     ]
+
+
+@story()
+async def aborted_records_are_skipped_and_markers_are_no_lag(scene):
+    scene.create(scene.name)
+    producer = Producer({**scene.config, "transactional.id": scene.name})
+    producer.init_transactions(SECONDS_MAX)
+    for end in (producer.abort_transaction, producer.commit_transaction):
+        producer.begin_transaction()
+        producer.produce(scene.name, end.__name__)
+        producer.flush(SECONDS_MAX)
+        end(SECONDS_MAX)
+
+    @asynccontextmanager
+    async def lifespan(_):
+        seen.append("open")
+        yield
+        seen.append("close")
+
+    app, seen = scene.app(lifespan=lifespan), []
+    app.listener(scene.name)(lambda value: seen.append(value))
+    async with app:
+        await until(lambda: seen[1:] and scene.committed() == 4)
+    assert seen == ["open", b"commit_transaction", "close"]
 
 
 @story()

@@ -7,7 +7,14 @@ import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+)
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from ottla.app.calls import ANY_PARTITION, current_stage
@@ -46,6 +53,7 @@ class App:
       `ottla` does: `OTTLA_BOOTSTRAP` and its sibling variables, else the cluster of `ottla up`.
     - `config`: settings of librdkafka for all clients of the app.
     - `schema_registry`: its URL, or the settings of confluent-kafka's `SchemaRegistryClient`.
+    - `lifespan`: as in FastAPI. It is entered before the first call, and left after the last.
     """
 
     def __init__(
@@ -55,6 +63,7 @@ class App:
         bootstrap: str | None = None,
         config: Mapping[str, Any] | None = None,
         schema_registry: str | Mapping[str, Any] | None = None,
+        lifespan: Callable[[App], AbstractAsyncContextManager[object]] | None = None,
     ) -> None:
         if not name:
             raise ConfigError("an app needs a name, which is also the name of its group")
@@ -66,6 +75,8 @@ class App:
         self.observers: list[Observer] = [self._metrics]
         self.tracer: Tracer | None = None
         self._registry = SchemaRegistry(schema_registry)
+        self._lifespan = lifespan
+        self._resources = AsyncExitStack()
         self._lock = threading.Lock()
         self._link: tuple[Connection, Sender] | None = None
         self._runners: dict[Listener, Runner] | None = None
@@ -166,13 +177,17 @@ class App:
         self.tracer = self.tracer or configured_tracer(self.name)
         services = Services(connection, sender, self._registry, self.observers, self.tracer)
         runners = self._runners = {one: _runner(one, services) for one in self.listeners}
+        cancelled = threading.Event()
         try:
-            await asyncio.to_thread(check_cluster, connection, timeout)
+            await asyncio.to_thread(check_cluster, connection, timeout, cancelled)
+            if self._lifespan is not None:
+                await self._resources.enter_async_context(self._lifespan(self))
             starts = [runner.start() for runner in runners.values()]
             for error in await asyncio.gather(*starts, return_exceptions=True):
                 if error is not None:
                     raise error
         except BaseException:
+            cancelled.set()
             await self.stop(timeout)
             raise
         self._is_running = True
@@ -189,7 +204,10 @@ class App:
         try:
             return all(await asyncio.gather(*(one.stop(timeout) for one in runners.values())))
         finally:
-            await asyncio.to_thread(self._unlink)
+            try:
+                await self._resources.aclose()
+            finally:
+                await asyncio.to_thread(self._unlink)
 
     async def __aenter__(self) -> Self:
         await self.start()

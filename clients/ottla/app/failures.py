@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import logging
-from typing import Any, Final
+from typing import Final
 
 from confluent_kafka import Message
 
@@ -13,11 +12,11 @@ from ottla.app.codecs import UndecodableError
 from ottla.app.errors import Reject, SendError, describe
 from ottla.app.listener import Listener
 from ottla.app.runner import Services
-from ottla.dead_letters.headers import TIMESTAMP_TYPES, dead_letter_headers
+from ottla.dead_letters.headers import OMITTED, TIMESTAMP_TYPES, dead_letter_headers
 
 logger = logging.getLogger("ottla.app")
 
-_OMITTED: Final = ("ottla_dlt-omitted", b"value")
+_OMITTED: Final = (OMITTED, b"value")
 _SHORT_HEADER_BYTES_MAX: Final = 256
 
 
@@ -53,13 +52,14 @@ def report_failure(
 
 def dead_letter(listener: Listener, message: Message, error: BaseException) -> Output:
     """The record with Spring's headers, addressed to its dead letter topic."""
-    original: Any = []
-    with contextlib.suppress(UndecodableError):
+    try:
         original = headers_of(message)
+    except UndecodableError:
+        original = None
     topic = str(message.topic())
     timestamp_type, timestamp_ms = message.timestamp()
     headers = dead_letter_headers(
-        original,
+        original or [],
         error,
         topic=topic,
         partition=message.partition() or 0,
@@ -68,6 +68,8 @@ def dead_letter(listener: Listener, message: Message, error: BaseException) -> O
         timestamp_type=TIMESTAMP_TYPES[timestamp_type],
         group=listener.group,
     )
+    if original is None:
+        headers.append((OMITTED, b"headers"))
     to = listener.dead_letter_topic(topic)
     return message, to, message.value(), message.key(), list(headers), ANY_PARTITION
 
@@ -82,10 +84,17 @@ def smaller(letter: Output) -> Output | None:
     if headers is None or _OMITTED in headers:
         return None
     cut = [
-        (name, text[:_SHORT_HEADER_BYTES_MAX] if text and "dlt-exception" in name else text)
+        (name, _cut(name, text) if isinstance(text, bytes) and "dlt-exception" in name else text)
         for name, text in headers
     ]
     if cut != headers:
         return source, topic, value, key, cut, partition
     short = [one for one in cut if len(one[1] or b"") <= _SHORT_HEADER_BYTES_MAX]
     return source, topic, b"", key, [*short, _OMITTED], partition
+
+
+def _cut(name: str, text: bytes) -> bytes:
+    """A traceback names its cause at the end."""
+    size = _SHORT_HEADER_BYTES_MAX
+    part = text[-size:] if name.endswith("stacktrace") else text[:size]
+    return part.decode("utf-8", "ignore").encode()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import threading
 import time
 from typing import Final
 
@@ -22,16 +23,17 @@ _HEADER_BYTES: Final = 128 * 1024
 _SIZE: Final = "max.message.bytes"
 
 
-def check_cluster(connection: Connection, timeout: float) -> None:
+def check_cluster(connection: Connection, timeout: float, cancelled: threading.Event) -> None:
     """OttlaError: no broker responds within `timeout` seconds, or the login fails."""
     errors: list[KafkaError] = []
+    settings = {**connection.common(), "error_cb": errors.append, "log_level": 0}
     try:
-        admin = AdminClient({**connection.common(), "error_cb": errors.append, "log_level": 0})
+        admin = AdminClient(settings)
     except KafkaException as error:
         raise ConfigError(f"config is wrong: {error.args[0].str()}") from None
     deadline = time.monotonic() + timeout
     response = admin.describe_cluster(request_timeout=timeout)
-    while not response.done() and time.monotonic() < deadline:
+    while not (response.done() or cancelled.is_set()) and time.monotonic() < deadline:
         admin.poll(0.005)
         for refusal in errors:
             if refusal.code() == KafkaError._AUTHENTICATION:

@@ -92,6 +92,13 @@ class Lane(Generic[R]):
         self._fresh += records
         self._count(records, 1)
 
+    def skip_to(self, offset: int) -> bool:
+        """Move the bookmark over offsets without records, if all records are finished."""
+        if self.last_offset is None or self.held_records or offset <= self._end_offset:
+            return False
+        self._end_offset = offset
+        return True
+
     def take(self, size: int) -> Run[R] | None:
         """Start a run of up to `size` records, oldest first. None: no record may start."""
         if not (self._fresh or self._oldest):

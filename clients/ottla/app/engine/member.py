@@ -32,6 +32,7 @@ _POLL_SECONDS: Final = 0.01
 _UNPOLLED_SECONDS_MAX: Final = 1.0
 """Pausing discards prefetched records, so a short lack of room only suspends the polls."""
 _REQUEST_SECONDS: Final = 5.0
+_POSITIONS_SECONDS: Final = 0.5
 _PROBE_SECONDS: Final = 4.0
 _REFUSALS: Final = (
     KafkaError.GROUP_AUTHORIZATION_FAILED,
@@ -56,6 +57,7 @@ class Owner(Protocol):
     def on_assigned(self, bookmarks: dict[Partition, Bookmark]) -> None: ...
     def on_records(self, fetched: list[tuple[Partition, list[Message]]]) -> None: ...
     def on_revoked(self, partitions: list[Partition], release: Callable[[], None]) -> None: ...
+    def on_positions(self, positions: dict[Partition, int]) -> None: ...
     def on_failure(self, error: BaseException) -> None: ...
 
 
@@ -67,6 +69,7 @@ class Member:
         self.closed.set_running_or_notify_cancel()
         self.has_joined = False
         """Whether the group has responded, or there is no topic to join for."""
+        self.session_seconds = float(settings.get("session.timeout.ms", 45_000)) / 1000
         self.failed_probes = 0
         """How often in a row no broker responded while no records arrived."""
         if instance := settings.get("group.instance.id"):  # each listener is a member of its own
@@ -172,8 +175,11 @@ class Member:
             self.closed.set_result(None)
 
     def _poll_until_closed(self) -> None:
-        ordered_at = time.monotonic()
+        ordered_at = positions_at = time.monotonic()
         while not (self._is_closing or self._is_lost):
+            if self._assigned and time.monotonic() - positions_at > _POSITIONS_SECONDS:
+                self._report_positions()
+                positions_at = time.monotonic()
             self._serve_jobs(_POLL_SECONDS if self._left_out is None else 0.0)
             if self._left_out is not None:
                 self._pause(self._assigned & self._left_out)
@@ -182,6 +188,11 @@ class Member:
             elif time.monotonic() - ordered_at > _UNPOLLED_SECONDS_MAX:
                 self._pause(set(self._assigned))
                 self._poll()
+
+    def _report_positions(self) -> None:
+        found = self._consumer.position([TopicPartition(*one) for one in self._assigned])
+        positions = {(one.topic, one.partition): one.offset for one in found}
+        self._report(self._owner.on_positions, positions)
 
     def _pause(self, wanted: set[Partition]) -> None:
         if added := wanted - self._paused:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -26,6 +27,7 @@ WAVE_RECORDS_MAX: Final = 20_000
 WAVE_BYTES_MAX: Final = 8 * 2**20
 AHEAD_SECONDS_MAX: Final = 1.0
 """How long handlers continue while one wave is being written. A crash repeats their work."""
+_NOTICE_SECONDS: Final = 0.5
 
 
 class Outbox:
@@ -38,12 +40,12 @@ class Outbox:
         self._wave = Wave()
         self._is_due = asyncio.Event()
         self._waiters: list[asyncio.Event] = []
-        self._writing_since: float | None = None
+        self._writing_since = math.inf
 
     @property
     def writing_seconds(self) -> float:
-        """The age of the write in progress."""
-        return 0.0 if self._writing_since is None else time.monotonic() - self._writing_since
+        """The age of the latest wave. Waves follow each other even if they are empty."""
+        return time.monotonic() - self._writing_since
 
     @property
     def has_room(self) -> bool:
@@ -77,11 +79,15 @@ class Outbox:
 
     async def run(self, member: Member, on_room: Callable[[], None]) -> None:
         """Write waves until the task is cancelled or the writer fails."""
-        commit_at = 0.0
+        commit_at = self._writing_since = time.monotonic()
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(commit_at - time.monotonic()):
                     await self._is_due.wait()
+            if self.writing_seconds > member.session_seconds / 2:
+                # The process may have been frozen. Let the member notice an expired membership,
+                # before outdated answers land behind those of the next owner.
+                await asyncio.sleep(_NOTICE_SECONDS)
             self._is_due.clear()
             wave, self._wave = self._wave, Wave()
             waiters, self._waiters = self._waiters, []
@@ -90,7 +96,6 @@ class Outbox:
             commit = bool(waiters) or self._writing_since >= commit_at
             on_room()
             await asyncio.wrap_future(self._thread.submit(self._writer.write, wave, member, commit))
-            self._writing_since = None
             if commit:
                 commit_at = time.monotonic() + COMMIT_SECONDS
             for waiter in waiters:

@@ -18,6 +18,7 @@ from ottla.core.errors import OttlaError
 
 TRANSACTION_TIMEOUT_MS: Final = 10_000
 """How long the transaction of a killed process delays readers. No handler runs inside one."""
+_TRANSACTION_LOG: Final = "__transaction_state"
 _WAIT_SECONDS: Final = 0.1
 _STEP_SECONDS: Final = 2.0
 
@@ -56,6 +57,7 @@ class Outlet:
         self._failures = failures
         self._producer = Producer(settings)
         self._abandoned = abandoned
+        self._is_in_transaction = False
 
     def write(self, outputs: list[Output]) -> None:
         """Return when all records are acknowledged. Raises Undelivered."""
@@ -76,8 +78,17 @@ class Outlet:
         """Fence earlier producers with this id. After a time-out it may be called again."""
         self._repeat(self._producer.init_transactions, seconds_max)
 
+    def may_have_coordinator(self) -> bool:
+        """False if the cluster responds, and shows no log of transactions."""
+        try:
+            found = self._producer.list_topics(_TRANSACTION_LOG, _STEP_SECONDS)
+        except KafkaException:
+            return True
+        return any(topic.partitions for topic in found.topics.values())
+
     def begin(self) -> None:
         self._producer.begin_transaction()
+        self._is_in_transaction = True
 
     def commit(self, offsets: list[TopicPartition], group_metadata: object) -> None:
         self._repeat(
@@ -86,9 +97,11 @@ class Outlet:
             )
         )
         self._repeat(self._producer.commit_transaction)
+        self._is_in_transaction = False
 
     def abort(self) -> None:
         self._repeat(self._producer.abort_transaction)
+        self._is_in_transaction = False
 
     def serve_callbacks(self) -> None:
         """Pass on the producer's log, and refresh its token."""
@@ -99,6 +112,8 @@ class Outlet:
         with contextlib.suppress(Exception):  # repeats a fatal error
             self._producer.purge()
             self._producer.poll(0)
+            if self._is_in_transaction:  # else readers wait for its time-out
+                self._producer.abort_transaction(_STEP_SECONDS)
         del self._producer  # disconnects here, and not in a thread that collects garbage
 
     def _queue(self, outputs: list[Output]) -> None:

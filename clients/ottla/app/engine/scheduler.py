@@ -66,6 +66,11 @@ class Scheduler(Generic[R]):
         lane.add(records)
         self._turns[lane] = None
 
+    def skip_to(self, partition: Partition, offset: int) -> None:
+        """All records below `offset` were added. The marker of a transaction is then no lag."""
+        if (lane := self._lanes.get(partition)) is not None and lane.skip_to(offset):
+            self._changed.add(lane)
+
     def take(self, size: int, now_ms: float) -> Run[R] | None:
         """Start a run of up to `size` records. None: no record may start."""
         if self._retries and self._retries[0][0] <= now_ms:

@@ -81,7 +81,7 @@ class Session:
             self._spawn(self._workers.work())
 
     async def finish(self, timeout: float) -> bool:
-        """Start no more calls, wait for those in progress, and commit. Return whether all did end."""
+        """Start no more calls, wait for those in progress, and commit. True: that succeeded."""
         self._start_nothing()
         deadline = asyncio.get_running_loop().time() + timeout
         name = self._listener.name
@@ -129,6 +129,10 @@ class Session:
             self.on_failure(error)
         self._plan_fetch()
         self._workers.wake()
+
+    def on_positions(self, positions: dict[Partition, int]) -> None:
+        for partition, offset in positions.items():
+            self._scheduler.skip_to(partition, offset)
 
     def on_revoked(self, partitions: list[Partition], release: Callable[[], None]) -> None:
         if not self._is_ending:  # otherwise `close` releases the member

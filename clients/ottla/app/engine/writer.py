@@ -102,8 +102,12 @@ class Writer:
                 self._deliver(wave.dead_letters, wave)
                 self._commit(member)
         self.trouble, self._failures = None, 0
+        if self._listener.exactly_once or not wave.answers:
+            sent: dict[str, int] = Counter(map(itemgetter(1), wave.answers))
+        else:
+            sent = {wave.answers[0][1]: len(wave.answers)}
         for observer in self._services.observers:
-            for topic, records in Counter(map(itemgetter(1), wave.answers)).items():
+            for topic, records in sent.items():
                 observer.sent(topic, records)
             if wave.dead_letters:
                 observer.dead_lettered(self._listener, len(wave.dead_letters))
@@ -221,8 +225,7 @@ class Writer:
         if self._has_transactions or time.monotonic() < (self._next_init_at or 0.0):
             return self._has_transactions
         try:
-            outlet = self._outlet(transactional=True)
-            outlet.init_transactions(_COORDINATOR_SECONDS_MAX if is_first else 0.0)
+            self._await_coordinator(_COORDINATOR_SECONDS_MAX if is_first else 0.0)
             self._has_transactions = True
         except KafkaException as error:
             if (refused := self._outlets.pop(True, None)) is not None:
@@ -235,6 +238,17 @@ class Writer:
                     self._advice(error),
                 )
         return self._has_transactions
+
+    def _await_coordinator(self, seconds: float) -> None:
+        """Wait through an outage. A cluster with too few brokers never has a coordinator."""
+        outlet = self._outlet(transactional=True)
+        while True:
+            try:
+                return outlet.init_transactions(seconds)
+            except KafkaException as error:
+                if not (error.args[0].retriable() and outlet.may_have_coordinator()):
+                    raise
+                self._back_off("the coordinator of transactions does not respond")
 
     def _advice(self, error: KafkaException) -> str:
         return (
