@@ -289,6 +289,20 @@ def test_a_letter_without_its_value_is_restored_only_from_the_same_record(topics
     assert topics.values() == [b"large", b"large"]
 
 
+def test_an_unreadable_original_can_be_skipped(topics):
+    class Latin1(str):
+        def encode(self, *_):
+            return super().encode("latin-1")
+
+    with Producer(topics.bootstrap) as producer:
+        producer.send(topics.name, b"a", partition=0, headers=[(Latin1("größe"), b"1")])
+    topics.letter(b"a", [*headers_of(topics.name, 0, 0), (names.OMITTED, b"headers")])
+    topics.letter(b"b")
+    text = topics.retry("--skip-unsendable").text
+    assert f"cannot read partition 0 of topic '{topics.name}' at offset 0" in text
+    assert "Sent 1 record." in text
+
+
 @pytest.mark.parametrize("copies", [False, True])
 def test_the_record_of_a_share_group_is_read_from_its_topic(bootstrap, copies):
     name = f"jobs{next(NUMBERS)}"

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from ottla.client.fetcher import ConsumerRecord
 from ottla.client.leaders import TopicPartition
-from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import topic_name_fault
 from ottla.dead_letters.failure import Failure, read_failure
 from ottla.dead_letters.headers import Header
@@ -83,7 +83,10 @@ class Originals:
                 return Original(key, offset, letter.key, letter.value, (), has_lost_headers=True)
             raise UnsendableError("the original record is deleted, and the letter has no copy")
         wanted = range(offset, min(offset + 1, self._ranges[key].stop))
-        record = next(self._reader.read(key, wanted), None)
+        try:
+            record = next(self._reader.read(key, wanted), None)
+        except DecodeError as error:
+            raise UnsendableError(str(error)) from None
         # The copy is no substitute here: it would revive an aborted or a superseded record.
         if record is None:
             raise UnsendableError(f"{key[0]}-{key[1]} has no committed record at offset {offset}")

@@ -12,7 +12,7 @@ from ottla.client.leaders import TopicPartition, partition_subject
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.client.offsets import list_offsets
 from ottla.client.options import ClientOptions
-from ottla.core.errors import OttlaError
+from ottla.core.errors import DecodeError, OttlaError
 from ottla.dead_letters.names import retry_group
 
 _COMMITTED = IsolationLevel.READ_COMMITTED
@@ -76,7 +76,12 @@ class Reader(ClientContext):
         self._fetcher.assign({key: offsets.start})
         position, progress_ms = offsets.start, self._cluster.now_ms()
         while position < offsets.stop:
-            for record in self._fetcher.poll(min(_RECORDS_MAX, len(offsets)), _WAIT_MS):
+            try:
+                records = self._fetcher.poll(min(_RECORDS_MAX, len(offsets)), _WAIT_MS)
+            except DecodeError as error:
+                place = f"{partition_subject(*key)} at offset {self._fetcher.positions().get(key)}"
+                raise DecodeError(f"cannot read {place}: {error}") from None
+            for record in records:
                 if position <= record.offset < offsets.stop:
                     yield record
             reached = self._fetcher.positions().get(key, position)
