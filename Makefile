@@ -108,7 +108,7 @@ $(SPRING)/target/classpath: $(SPRING)/pom.xml $(shell find $(SPRING)/src/main -t
 	  dependency:build-classpath -DincludeScope=runtime -Dmdep.outputFile=target/classpath
 	@touch $@
 
-bench: $(READY) ## Measure this machine: start, memory, throughput, latency, fail-over; ONLY=one (also groups, scrape, small, access) TRIES=n
+bench: $(READY) ## Measure this machine: start, memory, throughput, latency, fail-over; ONLY=one (also groups, scrape, small, access, reset) TRIES=n
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench $(if $(ONLY),--only $(ONLY)) $(if $(TRIES),--tries $(TRIES))
 
 bench-storage: $(READY) ## Measure recovery after a crash, and 2,000 partitions

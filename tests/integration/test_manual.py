@@ -178,7 +178,8 @@ def test_named_commands_and_options_exist() -> None:
 
 def test_the_python_examples_run(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OTTLA_BOOTSTRAP", cluster.bootstrap)
-    examples = [block for file in PAGES for block in blocks(file, "python")]
+    pages = [page for page in PAGES if page.name != "testing.md"]  # see testing/test_examples.py
+    examples = [block for file in pages for block in blocks(file, "python")]
     assert len(examples) >= 2
     for example in examples:
         if re.match(r"# \w+\.py\n", example):

@@ -1,0 +1,36 @@
+"""The examples of docs/testing.md work in the project of a user."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from tests.integration.test_manual import BIN, ROOT, SECONDS_MAX, blocks
+
+PAGE = ROOT / "docs" / "testing.md"
+LAST_TEST = """
+def test_no_reset_touched_the_other_cluster(ottla_cluster):
+    with Admin(ottla_cluster.bootstrap) as admin:
+        assert [topic.name[:5] for topic in admin.list_topics()] == ["test-"]
+"""
+
+
+def test_the_python_examples_pass(pytester: pytest.Pytester) -> None:
+    pytester.makeini("[pytest]\nottla_brokers = 1\n")
+    pytester.makepyfile("\n".join([*blocks(PAGE, "python"), LAST_TEST]))
+    pytester.runpytest_subprocess().assert_outcomes(passed=4)
+
+
+@pytest.mark.skipif(shutil.which("node") is None, reason="needs Node.js")
+def test_the_javascript_example_runs() -> None:
+    (example,) = blocks(PAGE, "js")
+    output = subprocess.check_output(
+        ["node", "--input-type=module", "--eval", example],
+        env={**os.environ, "PATH": f"{BIN}{os.pathsep}{os.environ['PATH']}"},
+        text=True,
+        timeout=SECONDS_MAX,
+    )
+    assert output.startswith("send to test-")
