@@ -28,7 +28,8 @@ def loop(job: Job) -> None:
     consumer.subscribe([INPUT])
     commit_at = 0.0
     while True:
-        for message in consumer.consume(2_000, 0.01):
+        # Lists of over 700 records would start the garbage collector, and slow the loop.
+        for message in consumer.consume(500, 0.01):
             if message.error():
                 raise KafkaException(message.error())
             invoice = bill(decode(message.value()))

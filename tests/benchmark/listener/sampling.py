@@ -1,5 +1,6 @@
 """Runs one program in a process of its own, and measures a window of its steady state."""
 
+import gc
 import multiprocessing
 import threading
 import time
@@ -22,7 +23,7 @@ _PREFETCHED_MAX = 300_000
 _WAIT_SECONDS_MAX = 30.0
 
 _processes = multiprocessing.get_context("forkserver")
-_processes.set_forkserver_preload([__name__, "faststream.confluent", "faststream.kafka"])
+_processes.set_forkserver_preload([__name__])  # not FastStream: its heap slows collections
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +72,7 @@ def measure(admin: Admin, program: Program, job: Job) -> Sample:
 
 
 def _run(program: Program, job: Job, results: Connection) -> None:
+    gc.collect()  # the first collection after a fork copies the heap
     threading.Thread(target=_watch, args=(job, results), daemon=True).start()
     program.run(job)
 
