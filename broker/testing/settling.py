@@ -82,4 +82,9 @@ async def until_completed(rooms: BrokerRooms) -> None:
     ]
     if prepared:
         rooms.transactions.complete_soon()
-        await until(lambda: all(m.transactions.get(name) != was for m, name, was in prepared))
+        await until(
+            lambda: all(
+                machine.transactions.get(name) != stored or machine not in runtime.machines()
+                for machine, name, stored in prepared
+            )
+        )

@@ -292,7 +292,7 @@ class Cluster(Faults):
         if not isinstance(duration, timedelta):
             raise ConfigError(f"name the unit, as in advance(seconds={duration!r})")
         duration += timedelta(days, seconds, microseconds, milliseconds, minutes, hours, weeks)
-        self._time.advance(duration, heartbeats=heartbeats)
+        self._time.advance(duration, self._without_quorum(), heartbeats=heartbeats)
 
     def now(self) -> datetime:
         """The time of the brokers, in UTC."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Final
 
 from ottla.core.clock import SystemClock
@@ -19,6 +20,7 @@ FIRST_JUMP_MS_MAX: Final = 1_800_000
 """The longest session that brokers allow by default. A longer advance takes two jumps: sessions and
 transactions end in the first, so that their offsets and records can expire in the second."""
 FAILOVER_SECONDS_MAX: Final = 20.0
+FAILOVERS_MAX: Final = 10
 
 
 class ClusterTime:
@@ -32,7 +34,8 @@ class ClusterTime:
         timestamp_ms = _real_timestamp_ms(read_statuses(self._control)) + self._ahead_ms
         return datetime.fromtimestamp(timestamp_ms / 1000, UTC)
 
-    def advance(self, duration: timedelta, *, heartbeats: bool) -> None:
+    def advance(self, duration: timedelta, cut_off: set[int], *, heartbeats: bool) -> None:
+        """`cut_off` has the nodes that cannot reach a quorum, and so can commit nothing."""
         duration_ms = round(duration / timedelta(milliseconds=1))
         if duration < timedelta(0):
             raise OttlaError("the clocks cannot move back; reset() returns to the real time")
@@ -41,9 +44,9 @@ class ClusterTime:
                 f"the clocks can move by 100 years in all, and {JUMPS_MAX // 2} times; "
                 "reset() returns to the real time"
             )
-        self._jump(min(duration_ms, FIRST_JUMP_MS_MAX), heartbeats)
+        self._jump(min(duration_ms, FIRST_JUMP_MS_MAX), cut_off, heartbeats)
         if duration_ms > FIRST_JUMP_MS_MAX:
-            self._jump(duration_ms - FIRST_JUMP_MS_MAX, heartbeats)
+            self._jump(duration_ms - FIRST_JUMP_MS_MAX, cut_off, heartbeats)
         self.age_logs()
 
     def age_logs(self) -> None:
@@ -59,14 +62,23 @@ class ClusterTime:
     def _ahead_ms(self) -> int:
         return self._jumps[-1].ahead_ms if self._jumps else 0
 
-    def _jump(self, skipped_ms: int, heartbeats: bool) -> None:
-        statuses = wait_statuses(self._control, _missing_coordinator, FAILOVER_SECONDS_MAX)
+    def _jump(self, skipped_ms: int, cut_off: set[int], heartbeats: bool) -> None:
+        find_fault = partial(_missing_coordinator, cut_off)
+        statuses = wait_statuses(self._control, find_fault, FAILOVER_SECONDS_MAX)
         self._set([*self._jumps, Jump(_real_timestamp_ms(statuses), self._ahead_ms + skipped_ms)])
         time.sleep(0.001)  # no later record may have the timestamp of the jump
-        node_ids = [n for n in newest(statuses).active if n in statuses and statuses[n].active]
-        self._control.call_all(
-            "expire", node_ids=node_ids, skipped_ms=skipped_ms, heartbeats=heartbeats
-        )
+        for _ in range(FAILOVERS_MAX):
+            before = newest(statuses)
+            serving = {node_id for node_id, own in statuses.items() if own.active} - cut_off
+            node_ids = [node_id for node_id in before.active if node_id in serving]
+            self._control.call_all(
+                "expire", node_ids=node_ids, skipped_ms=skipped_ms, heartbeats=heartbeats
+            )
+            statuses = wait_statuses(self._control, find_fault, FAILOVER_SECONDS_MAX)
+            if newest(statuses).election_count == before.election_count:
+                return
+            skipped_ms = 0  # new coordinators finish the work, but no session may age twice
+        raise OttlaError("cannot advance: the coordinators keep failing over")
 
     def _set(self, jumps: list[Jump]) -> None:
         self._control.keep("set_clock", jumps=jumps)
@@ -78,8 +90,8 @@ def _real_timestamp_ms(statuses: Mapping[int, Status]) -> int:
     return max((s.timestamp_ms for s in statuses.values()), default=SystemClock().timestamp_ms())
 
 
-def _missing_coordinator(statuses: Mapping[int, Status]) -> str | None:
-    missing = set(newest(statuses).coordinators) - set(ready_brokers(statuses))
+def _missing_coordinator(cut_off: set[int], statuses: Mapping[int, Status]) -> str | None:
+    missing = set(newest(statuses).coordinators) - (set(ready_brokers(statuses)) - cut_off)
     if not missing:
         return None
     return (

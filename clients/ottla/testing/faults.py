@@ -95,7 +95,7 @@ class Faults:
             raise ConfigError(f"node {min(one & other)} cannot be on both sides of a partition")
         sides = [sorted(one), sorted(other)]
         undo, _ = self.__add("partitions", sides=sides, ports=ports)
-        self._outdated = self.__without_quorum()
+        self._outdated = self._without_quorum()
         return Fault(f"partition between {sides[0]} and {sides[1]}", undo)
 
     def heal(self) -> None:
@@ -174,7 +174,7 @@ class Faults:
     def __side(self, nodes: int | Iterable[int]) -> set[int]:
         return set(map(self.__known, nodes if isinstance(nodes, Iterable) else [nodes]))
 
-    def __without_quorum(self) -> set[int]:
+    def _without_quorum(self) -> set[int]:
         voters = {voter.node_id for voter in self.__plan().voters}
         reached = {node.node_id: set(voters) for node in self.__plan().nodes}
         for fault in self.__of("partitions"):

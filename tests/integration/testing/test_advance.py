@@ -187,6 +187,17 @@ def test_a_node_that_missed_the_jump_starts_with_the_time(cluster: Cluster, admi
     assert ahead_ms == pytest.approx(8 * DAY_MS, abs=120_000)
 
 
+def test_it_waits_until_a_coordinator_that_is_cut_off_has_failed_over(
+    cluster: Cluster, admin: Admin
+) -> None:
+    open_transaction(cluster, cluster.fresh_topic())
+    coordinator = admin.describe_transaction("open").coordinator_id
+    cluster.partition(coordinator)
+    cluster.advance(minutes=10)
+    with Admin(cluster.address(coordinator % 3 + 1)) as majority:
+        assert majority.describe_transaction("open").state == "CompleteAbort"
+
+
 def test_wrong_durations_move_nothing(cluster: Cluster) -> None:
     wrong: dict[str, Any] = {"back": timedelta(-1), "100 years": timedelta(40_000), "unit": 5}
     for reason, duration in wrong.items():
