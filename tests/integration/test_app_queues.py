@@ -234,7 +234,9 @@ def test_a_record_that_kills_its_workers_is_the_only_dead_letter(cluster):
     assert b"2 deliveries" in dict(scene.read(scene.dlt)[0].headers())[EXCEPTION_MESSAGE]
 
 
-def test_no_record_is_lost_when_a_broker_is_killed(cluster):
+def test_no_record_is_lost_when_a_broker_is_killed(cluster, monkeypatch):
+    """It ends the cluster, so it is the last test."""
+    monkeypatch.setattr("ottla.app.queues.runner._PROBE_SECONDS", 0.3)
     scene = Scene(cluster, partitions=3)
     scene.send(range(200))
     calls, killed = [], threading.Event()
@@ -253,4 +255,7 @@ def test_no_record_is_lost_when_a_broker_is_killed(cluster):
         killed.set()
         scene.expect(scene.out, range(200))
         eventually(scene.lag, [0, 0, 0])
-    assert scene.read(scene.dlt) == []
+        assert scene.read(scene.dlt) == []
+        eventually(scene.app.problems, [])
+        cluster.kill_all()
+        eventually(lambda: "no broker responds" in str(scene.app.problems()), True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import threading
 import time
 from typing import Final
 
@@ -18,6 +19,7 @@ from ottla.app.queues.delivery import Delivery, Workplace
 from ottla.app.queues.member import Member
 from ottla.app.queues.preparation import prepare
 from ottla.app.runner import Services
+from ottla.app.topics import check_cluster
 from ottla.core.errors import OttlaError
 
 logger = logging.getLogger("ottla.app")
@@ -30,6 +32,7 @@ _PAUSE_SECONDS: Final = 0.1
 _BACKOFF_SECONDS: Final = 1.0
 _FAILURE_SECONDS: Final = 5.0
 """How long a failure counts as a problem. The consumer does not report a successful join."""
+_PROBE_SECONDS: Final = 10.0
 _CLOSE_SECONDS: Final = 5.0
 _OVERDUE: Final = (
     "a record is unfinished at the end of its lock, so other processes may repeat it; if the "
@@ -49,6 +52,8 @@ class QueueRunner:
         self._is_stopping = False
         self._failure: str | None = None
         self._failed_at = 0.0
+        self._probing: asyncio.Task[None] | None = None
+        self._outage: str | None = None
 
     async def start(self) -> None:
         listener = self._listener
@@ -65,9 +70,12 @@ class QueueRunner:
         await asyncio.sleep(_JOIN_SECONDS)
         if self._failure is not None:
             raise self._refusal(self._failure)
+        self._probing = asyncio.create_task(self._probe())
 
     async def stop(self, timeout: float) -> bool:
         self._is_stopping = True
+        if self._probing is not None:
+            self._probing.cancel()
         for delivery in self._deliveries:
             delivery.close()
         try:
@@ -84,7 +92,21 @@ class QueueRunner:
         if not self._tasks or any(task.done() for task in self._tasks):
             return "it does not run"
         overdue = _OVERDUE if self._is_overdue() else None
-        return self._place.writes.trouble or overdue or self._recent_failure()
+        return self._outage or self._place.writes.trouble or overdue or self._recent_failure()
+
+    async def _probe(self) -> None:
+        """A poll is empty both when there are no records and when there are no brokers."""
+        ended = threading.Event()
+        try:
+            while True:
+                await asyncio.sleep(_BACKOFF_SECONDS if self._outage else _PROBE_SECONDS)
+                try:
+                    await asyncio.to_thread(check_cluster, self._connection, _PROBE_SECONDS, ended)
+                    self._outage = None
+                except OttlaError as error:
+                    self._outage = str(error)
+        finally:
+            ended.set()
 
     async def _serve(self, member: Member) -> None:
         try:
