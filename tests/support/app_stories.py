@@ -415,6 +415,25 @@ async def aborted_records_are_skipped_and_markers_are_no_lag(scene):
 
 
 @story()
+async def a_paused_partition_holds_no_other_and_resumes_without_a_gap(scene):
+    scene.fill((("a", n) for n in range(12_000)), partitions=2)
+    app, seen, blocked = scene.app(), [], set()
+
+    @app.listener(scene.name, retry=[0.1] * 600)
+    async def handle(record: Record[int]):
+        if record.value == 0 and not seen:
+            blocked.update([record.partition] if record.attempt > 5 else [])
+            raise OSError
+        seen.append(record.value)
+
+    async with app:
+        await until(lambda: blocked)
+        await app.send(scene.name, -1, partition=1 - min(blocked))
+        await until(lambda: len(seen) > 12_000)
+    assert seen == list(range(-1, 12_000))
+
+
+@story()
 async def send_needs_no_start_and_places_keys_as_java_does(scene):
     scene.create(scene.name, 7)
     app = scene.app()

@@ -30,7 +30,7 @@ _UNREADABLE: Final[HeaderList] = []
 ANY_PARTITION: Final = -1
 RUN_SECONDS: Final = 0.004
 """How long a handler that never suspends may occupy the loop."""
-_CALLS_PER_CLOCK_READING: Final = 16
+_CALLS_PER_CLOCK_READING: Final = 32
 
 
 class Work:

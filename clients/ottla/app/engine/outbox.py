@@ -23,7 +23,9 @@ from ottla.app.engine.scheduler import Scheduler
 from ottla.app.engine.writer import Wave, Writer
 
 COMMIT_SECONDS: Final = 0.2
-WAVE_RECORDS_MAX: Final = 20_000
+WAVE_RECORDS_MAX: Final = 4_000
+TRANSACTION_RECORDS_MAX: Final = 20_000
+"""The limit with `exactly_once`, where each wave costs several round trips."""
 WAVE_BYTES_MAX: Final = 8 * 2**20
 AHEAD_SECONDS_MAX: Final = 1.0
 """How long handlers continue while one wave is being written. A crash repeats their work."""
@@ -33,7 +35,8 @@ _NOTICE_SECONDS: Final = 0.5
 class Outbox:
     """One wave is being written while the next one fills."""
 
-    def __init__(self, writer: Writer, scheduler: Scheduler[Message]) -> None:
+    def __init__(self, writer: Writer, scheduler: Scheduler[Message], exactly_once: bool) -> None:
+        self._records_max = TRANSACTION_RECORDS_MAX if exactly_once else WAVE_RECORDS_MAX
         self._writer = writer
         self._scheduler = scheduler
         self._thread = ThreadPoolExecutor(1, "ottla-writer")
@@ -51,7 +54,7 @@ class Outbox:
     def has_room(self) -> bool:
         """Whether a run may start."""
         return (
-            len(self._wave.answers) + len(self._wave.dead_letters) < WAVE_RECORDS_MAX
+            len(self._wave.answers) + len(self._wave.dead_letters) < self._records_max
             and self._wave.value_bytes < WAVE_BYTES_MAX
             and self.writing_seconds < AHEAD_SECONDS_MAX
         )

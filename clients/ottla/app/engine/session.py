@@ -48,7 +48,7 @@ class Session:
         self._services = services
         self._scheduler: Scheduler[Message] = Scheduler()
         self._writer = Writer(listener, services, transactional_id)
-        self._outbox = Outbox(self._writer, self._scheduler)
+        self._outbox = Outbox(self._writer, self._scheduler, listener.exactly_once)
         self._workers = Workers(
             listener, services, caller, self._scheduler, self._outbox, self._on_progress
         )
