@@ -1,18 +1,26 @@
 """What `make package` built, installed outside the checkout on each Python that is there.
 
-The project that uses it has packages of the names that the server's own packages have.
+The project that uses it has packages of the names that the server's own packages have. One
+project installs the last commit with the command of the README instead.
 """
 
 import os
+import re
+import shlex
 import shutil
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
+from tests.support.first_application import follow, session, write_files
+from tests.support.shell import first_port
+
 pytestmark = pytest.mark.package
 
 ROOT = Path(__file__).parents[2]
+README = ROOT / "README.md"
 DIST = ROOT / "dist"
 VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 PYENV = Path.home() / ".pyenv/versions"
@@ -46,25 +54,37 @@ def pythons():
 
 
 PYTHONS = pythons()
+NEWEST = list(PYTHONS)[-1]
+INSTALLS = [*((version, "wheels") for version in list(PYTHONS)[:-1] or PYTHONS), (NEWEST, "readme")]
 
 
-@pytest.fixture(scope="module", params=PYTHONS)
-def project(request, tmp_path_factory):
-    """A folder with the user's packages, and a function that runs commands there."""
-    folder = tmp_path_factory.mktemp(f"project-{request.param}")
-    environment = folder / "venv"
-    subprocess.run([PYTHONS[request.param], "-m", "venv", environment], check=True)
-    bin_folder = environment / "bin"
+def requirements(source):
+    if source == "readme":
+        (words,) = re.findall("^pip install (.*)", README.read_text("utf-8"), re.M)
+        return shlex.split(words.replace("$URL", ROOT.as_uri()))
     wheels = [str(file) for file in DIST.glob("*.whl")]
     assert len(wheels) == 2
-    install = ("install", "-q", "--disable-pip-version-check", *wheels, "pytest")
+    return wheels
+
+
+@pytest.fixture(scope="module", params=INSTALLS, ids="-".join)
+def project(request, tmp_path_factory):
+    """A folder with the user's packages, and a function that runs commands there."""
+    version, source = request.param
+    began = time.monotonic()
+    folder = tmp_path_factory.mktemp(f"project-{version}")
+    environment = folder / "venv"
+    subprocess.run([PYTHONS[version], "-m", "venv", environment], check=True)
+    bin_folder = environment / "bin"
+    install = ("install", "-q", "--disable-pip-version-check", *requirements(source), "pytest")
     subprocess.run([bin_folder / "pip", *install], check=True, timeout=600)
     for name in ("broker", "controller", "storage"):
         (folder / name).mkdir()
         (folder / name / "__init__.py").write_text("OURS = True\n")
     (folder / "test_arrivals.py").write_text(TEST)
+    variables = {"PATH": f"{bin_folder}:{os.environ['PATH']}", "HOME": str(folder)}
 
-    def run(*words, stdin=""):
+    def run(*words, stdin="", code=0):
         done = subprocess.run(
             [bin_folder / words[0], *words[1:]],
             cwd=folder,
@@ -73,12 +93,28 @@ def project(request, tmp_path_factory):
             text=True,
             timeout=180,
             check=False,
-            env={"PATH": f"{bin_folder}:{os.environ['PATH']}", "HOME": str(folder)},
+            env=variables,
         )
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
+        assert done.returncode == code, done.stdout + done.stderr
+        return done.stderr if code else done.stdout
 
+    run.source, run.variables, run.install_seconds = source, variables, time.monotonic() - began
     return run
+
+
+def test_the_application_of_the_readme_works_or_names_the_missing_extra(project, tmp_path):
+    if project.source == "wheels":
+        assert "pip install 'ottla[app]'" in project("ottla", "run", "billing:app", code=1)
+        return
+    began = time.monotonic()
+    write_files(README, tmp_path)
+    (up, _), *others = session(README)
+    try:
+        follow([(f"{up} --port {first_port(3)}", ""), *others], tmp_path, project.variables)
+        seconds = time.monotonic() - began
+    finally:
+        project("ottla", "down", "--data", tmp_path / ".ottla")
+    print(f"install {project.install_seconds:.0f} s, example {seconds:.0f} s")  # noqa: T201
 
 
 def test_the_command_line_works(project):

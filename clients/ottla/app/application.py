@@ -173,6 +173,14 @@ class App:
         OttlaError: no broker responds within `timeout` seconds, or a listener cannot run.
         """
         self._check_stopped("start it")
+        try:
+            await self._start(timeout)
+        except BaseException:
+            await self.stop(timeout)
+            raise
+
+    async def _start(self, timeout: float = 10.0) -> None:
+        """The caller must call `stop`, also after a failure: some listeners may run."""
         connection, sender = self._linked()
         self.tracer = self.tracer or configured_tracer(self.name)
         services = Services(connection, sender, self._registry, self.observers, self.tracer)
@@ -186,10 +194,8 @@ class App:
             for error in await asyncio.gather(*starts, return_exceptions=True):
                 if error is not None:
                     raise error
-        except BaseException:
+        finally:
             cancelled.set()
-            await self.stop(timeout)
-            raise
         self._is_running = True
 
     async def stop(self, timeout: float = 20.0) -> bool:
@@ -230,6 +236,7 @@ class App:
         The process exits with 1 if the app cannot start, and with 3 if the stop leaves records
         unfinished. The options of the log apply unless the program has configured logging.
         """
+        self._check_stopped("run it")
         set_up_log(log_level, log_format)
         status = None if metrics_port is None else Address(metrics_host, metrics_port)
         run_process(self, stop_timeout, status)

@@ -66,23 +66,22 @@ def _check(app: App, stop_timeout: float) -> None:
 
 
 async def _serve(app: App, stop: _Stop, stop_timeout: float) -> bool:
-    running = asyncio.create_task(_start_and_watch(app))
-    stop.cancels(running)
-    with contextlib.suppress(asyncio.CancelledError):
-        await running
-    logger.info("%s is stopping; handlers have %g s to finish", app.name, stop_timeout)
-    if await app.stop(stop_timeout):
-        logger.info("%s has stopped", app.name)
-        return True
-    # Python's exit would wait for the thread of an abandoned handler.
-    _after(_EXIT_SECONDS_MAX, lambda: _exit(UNFINISHED, "a handler does not end"))
-    return False
+    """One task starts and stops the app, since a task group in its lifespan requires that."""
+    try:
+        with stop.cancelling():
+            logger.info("%s is starting", app.name)
+            await app._start()
+            logger.info("%s is running; Ctrl-C stops it", app.name)
+            await _log_health(app)
+        logger.info("%s is stopping; handlers have %g s to finish", app.name, stop_timeout)
+    finally:
+        if not (is_clean := await app.stop(stop_timeout)):
+            _after(_EXIT_SECONDS_MAX, _exit_if_threads_remain)
+    logger.info("%s has stopped", app.name)
+    return is_clean
 
 
-async def _start_and_watch(app: App) -> None:
-    logger.info("%s is starting", app.name)
-    await app.start()
-    logger.info("%s is running; Ctrl-C stops it", app.name)
+async def _log_health(app: App) -> None:
     was_healthy = True
     while True:
         await asyncio.sleep(_HEALTH_SECONDS)
@@ -119,10 +118,24 @@ class _Stop:
             if self._deadline is not None:
                 self._deadline.cancel()
 
-    def cancels(self, task: asyncio.Task[None]) -> None:
-        self._task = task
+    @contextlib.contextmanager
+    def cancelling(self) -> Iterator[None]:
+        """A signal ends this block of the current task."""
+        task = self._task = asyncio.current_task()
         if self._is_requested:
-            task.cancel()
+            self._cancel()
+        try:
+            yield
+        except asyncio.CancelledError:
+            if task is None or not self._is_requested:
+                raise
+            task.uncancel()
+        finally:
+            self._task = None
+
+    def _cancel(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
 
     def _on_signal(self, number: int, _: object) -> None:
         # Supervisors forward or repeat SIGTERM, so only a second Ctrl-C shortens the stop.
@@ -134,8 +147,8 @@ class _Stop:
             return
         self._is_requested = True
         self._deadline = _after(self._seconds_max, lambda: _exit(UNFINISHED, "the stop timed out"))
-        if self._task is not None and not self._task.done():
-            self._task.get_loop().call_soon_threadsafe(self._task.cancel)
+        if self._task is not None:
+            self._task.get_loop().call_soon_threadsafe(self._cancel)
 
 
 def _after(seconds: float, function: Callable[[], None]) -> threading.Timer:
@@ -143,6 +156,12 @@ def _after(seconds: float, function: Callable[[], None]) -> threading.Timer:
     timer.daemon = True
     timer.start()
     return timer
+
+
+def _exit_if_threads_remain() -> None:
+    """Python's own exit would wait for the thread of an abandoned handler."""
+    if any(not one.daemon and one is not threading.main_thread() for one in threading.enumerate()):
+        _exit(UNFINISHED, "a thread does not end")
 
 
 def _exit(code: int, reason: str) -> None:

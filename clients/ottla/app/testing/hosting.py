@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 import functools
 import threading
-from collections.abc import Coroutine, Iterator
-from concurrent.futures import wait
+from collections.abc import Iterator
+from concurrent.futures import Future, wait
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from ottla.app.codecs import SchemaRegistry
 from ottla.app.connection import Connection
@@ -17,6 +17,7 @@ from ottla.app.sender import Sender
 from ottla.app.testing.journal import Journal
 from ottla.app.testing.run import Run
 from ottla.app.testing.topics import Topics
+from ottla.core.errors import OttlaError
 from ottla.local.control import EXEMPT_CLIENT_ID
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from ottla.testing import Cluster
 
 _STOP_SECONDS: Final = 5.0
-_LOOP_SECONDS_MAX: Final = 60.0
+_LOOP_SECONDS_MAX: Final = 30.0
 _OF_A_CLUSTER: Final = ("bootstrap.", "metadata.broker.", "security.", "sasl.", "ssl.", "oauth_cb")
 
 
@@ -39,7 +40,7 @@ def hosted(
     kept = {name: value for name, value in config.items() if not name.startswith(_OF_A_CLUSTER)}
     with contextlib.ExitStack() as stack:
         app.connect(cluster.bootstrap, {**kept, **access})
-        stack.callback(app.connect, bootstrap, config)
+        stack.callback(_restore, app, bootstrap, config)
         if not real_delays:
             app.listeners = [replace(one, retry=(0.0,) * len(one.retry)) for one in listeners]
             stack.callback(setattr, app, "listeners", listeners)
@@ -51,11 +52,15 @@ def hosted(
         sender = Sender(Connection(EXEMPT_CLIENT_ID, cluster.bootstrap, access))
         stack.callback(sender.close)
         loop = _shared_loop()
-        _finish(app.start(), loop)
-        stack.callback(lambda: _finish(app.stop(_STOP_SECONDS), loop))
+        stack.enter_context(_running(app, loop))
         run = Run(app, registry, sender, topics, journal, loop)
         stack.callback(run._end)
         yield run
+
+
+def _restore(app: App, bootstrap: str | None, config: dict[str, object]) -> None:
+    with contextlib.suppress(OttlaError):  # the app did not stop, and `_running` reports that
+        app.connect(bootstrap, config)
 
 
 @functools.cache
@@ -66,12 +71,32 @@ def _shared_loop() -> asyncio.AbstractEventLoop:
     return loop
 
 
-def _finish(coroutine: Coroutine[Any, Any, object], loop: asyncio.AbstractEventLoop) -> None:
-    future = asyncio.run_coroutine_threadsafe(coroutine, loop)
-    if not wait([future], _LOOP_SECONDS_MAX).done:
-        _shared_loop.cache_clear()
-        raise TimeoutError(
-            f"the app did not start or stop within {_LOOP_SECONDS_MAX:g} s; if a handler blocks, "
-            "declare it with 'def' instead of 'async def'"
-        )
-    future.result()
+@contextlib.contextmanager
+def _running(app: App, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+    started: Future[None] = Future()
+    leave = asyncio.Event()
+
+    async def serve() -> None:  # one task, since a task group in the app's lifespan requires that
+        await app.start()
+        try:
+            started.set_result(None)
+            await leave.wait()
+        finally:
+            await app.stop(_STOP_SECONDS)
+
+    ended = asyncio.run_coroutine_threadsafe(serve(), loop)
+    try:
+        wait([started, ended], _LOOP_SECONDS_MAX, "FIRST_COMPLETED")
+        if not (started.done() or ended.done()):
+            raise TimeoutError(f"the app did not start within {_LOOP_SECONDS_MAX:g} s")
+        if started.done():
+            yield
+    finally:
+        loop.call_soon_threadsafe(leave.set)
+        if not wait([ended], _LOOP_SECONDS_MAX).done:
+            _shared_loop.cache_clear()
+            raise TimeoutError(
+                f"the app did not stop within {_LOOP_SECONDS_MAX:g} s; if a handler blocks, "
+                "declare it with 'def' instead of 'async def'"
+            )
+        ended.result()
