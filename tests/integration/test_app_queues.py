@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from typing import Annotated
 
 import pytest
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 
 from ottla.app import App, Avro, JsonSchema, Record
-from ottla.client import Admin
+from ottla.client import Admin, Producer
 from ottla.core.errors import ConfigError
 from ottla.dead_letters.headers import EXCEPTION_MESSAGE, ORIGINAL_OFFSET, ORIGINAL_TOPIC
 from ottla.testing import Cluster
@@ -60,17 +60,17 @@ class Scene:
 
     def send(self, values) -> None:
         """In one batch for each partition, which a broker delivers as a whole."""
-        producer = Producer({"bootstrap.servers": self.bootstrap, "enable.idempotence": True})
-        for value in values:
-            producer.produce(self.name, str(value), str(value), headers={"from": "test"})
-        assert producer.flush(SECONDS_MAX) == 0
+        with Producer(self.bootstrap) as producer:
+            for text in map(str, values):
+                producer.send(self.name, text.encode(), text.encode(), headers=[("from", b"test")])
 
     def read(self, topic: str) -> list:
         settings = {"group.id": "reader", "enable.partition.eof": True, "fetch.wait.max.ms": 1}
         with Consumer(
             {"bootstrap.servers": self.bootstrap, "enable.auto.commit": False, **settings}
         ) as consumer:
-            consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+            consumer.list_topics(topic, SECONDS_MAX)  # else the first fetch waits for a timer
+            consumer.assign([TopicPartition(topic, 0, 0)])
             polled = iter(lambda: consumer.poll(SECONDS_MAX), None)
             return list(itertools.takewhile(lambda one: not one.error(), polled))
 
@@ -156,7 +156,7 @@ def test_a_call_that_outlasts_its_lock_is_not_repeated_and_its_batch_moves_on(cl
 
     with scene.running():
         eventually(lambda: "its lock" in str(scene.app.problems()), True)
-        assert len(scene.values(f"{scene.name}.{scene.name}.retry")) >= 19
+        eventually(lambda: len(scene.values(f"{scene.name}.{scene.name}.retry")) >= 19, True)
         time.sleep(0.5)
         may_end.set()
         scene.expect(scene.out, range(20))

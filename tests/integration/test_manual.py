@@ -185,7 +185,7 @@ def test_the_python_examples_run(cluster: Cluster, monkeypatch: pytest.MonkeyPat
         if re.match(r"# \w+\.py\n", example):
             continue  # a file of a project: serving/test_examples.py runs it
         names: dict[str, object] = {"confluent_kafka": confluent_kafka, "__name__": "example"}
-        exec(compile(example, "README", "exec"), names)
+        exec(compile(example, "README", "exec", dont_inherit=True), names)
         for name, test in names.items():
             if name.startswith("test_") and callable(test):
                 test(cluster)
