@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from ottla.client.admin import Admin
+from tests.chaos.exactly_once.application import INPUT
 from tests.chaos.streams.checker import differences
 from tests.chaos.streams.instance import Instance, compile_application
 from tests.conformance.frameworks.pipeline import Pipeline
@@ -12,6 +14,13 @@ class Faust(Pipeline):
     """One worker."""
 
     arguments = ("worker", "--loglevel=info")
+
+    def kill(self) -> None:
+        """Wait for the first commit: without one, Faust can skip records after its restart."""
+        inputs = {(INPUT, index) for index in range(KEYS)}
+        with Admin(self.bootstrap) as admin:
+            self.wait("the first commit", lambda: inputs <= set(admin.committed_offsets("copiers")))
+        super().kill()
 
 
 class Celery(Pipeline):
