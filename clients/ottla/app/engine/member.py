@@ -69,7 +69,8 @@ class Member:
         self.closed.set_running_or_notify_cancel()
         self.has_joined = False
         """Whether the group has responded, or there is no topic to join for."""
-        self.session_seconds = float(settings.get("session.timeout.ms", 45_000)) / 1000
+        self.session_seconds = float(settings.get("session.timeout.ms", 6_000)) / 1000
+        """With group.protocol=consumer only the broker knows it, so a short one is assumed."""
         self.failed_probes = 0
         """How often in a row no broker responded while no records arrived."""
         if instance := settings.get("group.instance.id"):  # each listener is a member of its own
