@@ -11,6 +11,7 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final
 
+from ottla.app.serving.log import RepeatFilter
 from ottla.cli import target
 from ottla.client.cluster_settings import ClusterSettings, from_variables, read_secret
 from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
@@ -20,6 +21,7 @@ logger = logging.getLogger("ottla.app")
 _library_logger = logging.getLogger("ottla.app.librdkafka")
 # One `config` serves producers and consumers, and each kind warns of the other's settings.
 _library_logger.addFilter(lambda entry: "will be ignored by this" not in entry.getMessage())
+_library_logger.addFilter(RepeatFilter())
 
 _TOKEN_SECONDS: Final = 60
 """How long a token from a file is used before the file is read again."""

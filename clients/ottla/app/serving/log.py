@@ -3,13 +3,40 @@
 from __future__ import annotations
 
 import logging
-from typing import Literal, TypeAlias
+import re
+from typing import Final, Literal, TypeAlias
 
 from ottla.core.errors import ConfigError
 from ottla.core.logs import FORMATS, LEVELS, JsonFormatter
 
 LogLevel: TypeAlias = Literal["debug", "info", "warning", "error"]
 LogFormat: TypeAlias = Literal["text", "json"]
+
+_REPEAT_SECONDS: Final = 30.0
+_EVENTS_MAX: Final = 1_000
+_VARYING: Final = re.compile(r"#(producer|consumer)-\d+|\(after \d+ms.*")
+
+
+class RepeatFilter(logging.Filter):
+    """Passes each warning or error of librdkafka once in 30 s.
+
+    While no broker is reachable, each consumer reports a refused connection 20 times a second.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._passed_at: dict[str, float] = {}
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        if record.levelno < logging.WARNING:
+            return True
+        event = _VARYING.sub("", record.getMessage())
+        if abs(record.created - self._passed_at.get(event, 0.0)) < _REPEAT_SECONDS:
+            return False
+        if len(self._passed_at) >= _EVENTS_MAX:
+            self._passed_at.clear()
+        self._passed_at[event] = record.created
+        return True
 
 
 class ReadableFormatter(logging.Formatter):

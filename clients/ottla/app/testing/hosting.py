@@ -38,6 +38,9 @@ def hosted(
     access = {"security.protocol": "PLAINTEXT", **cluster.client_config}
     bootstrap, config, listeners = app.bootstrap, app.config, app.listeners
     kept = {name: value for name, value in config.items() if not name.startswith(_OF_A_CLUSTER)}
+    if "group.protocol" not in kept and not any(one.queue for one in listeners):
+        # The first listener of a group learns by a heartbeat that a second one wants to join.
+        kept.setdefault("heartbeat.interval.ms", 100)
     with contextlib.ExitStack() as stack:
         app.connect(cluster.bootstrap, {**kept, **access})
         stack.callback(_restore, app, bootstrap, config)

@@ -83,6 +83,16 @@ def test_a_record_cannot_imitate_an_event_or_control_the_terminal():
     assert lines[1:] == ["    ValueError: ü\\x1b[2J\\r", "    2026 INFO forged"]
 
 
+def test_an_error_that_librdkafka_repeats_is_logged_once_in_30_seconds():
+    def passes(second, port):
+        text = f"FAIL [a#consumer-{second}] b:{port}: refused (after {second}ms in state CONNECT)"
+        entry = logging.makeLogRecord({"msg": text, "levelno": logging.ERROR, "created": second})
+        return bool(logging.getLogger("ottla.app.librdkafka").filter(entry))
+
+    events = [(100, 1), (129, 1), (129, 2), (130, 1)]
+    assert [passes(*event) for event in events] == [True, False, True, True]
+
+
 def test_topics_beyond_the_limit_share_one_series(monkeypatch):
     monkeypatch.setattr(metrics, "TOPICS_MAX", 1)
     counts = metrics.Metrics("capped")
