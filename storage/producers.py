@@ -33,7 +33,6 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader
 
 BATCHES_KEPT = 5
-_AWAITED_MAX = 1_000
 _SEQUENCE_MAX = 2**31 - 1
 _EPOCH_MAX = 2**15 - 1
 _NONE = -1
@@ -82,13 +81,12 @@ class Producer:
 
 
 class ProducerState:
-    """The producers of one log. `check` only decides and changes nothing."""
+    """The producers of one log. `check` only decides; `update` and `end_transaction` mutate."""
 
-    __slots__ = ("_awaited", "_decided", "_open", "_producers")
+    __slots__ = ("_decided", "_open", "_producers")
 
     def __init__(self) -> None:
         self._producers: dict[int, Producer] = {}
-        self._awaited: dict[int, int] = {}  # producer id -> producer epoch; see `await_first`
         self._open: dict[int, int] = {}  # producer id -> first offset, ascending by offset
         # (first offset, marker offset) of transactions that ended, until the marker is committed.
         self._decided: deque[tuple[int, int]] = deque()
@@ -109,18 +107,6 @@ class ProducerState:
         """Return (producer id, producer) for each one. Do not keep the result across a change."""
         return self._producers.items()
 
-    def await_first(self, header: BatchHeader) -> None:
-        """Note a batch that the broker refused before it reached the log.
-
-        If it is the first of its producer, `check` refuses the next ones until it returns. The
-        client would take their success as proof that the first one is stored. This is kept in
-        memory only, for the latest `_AWAITED_MAX` producers.
-        """
-        if header.base_sequence == 0 and header.producer_id not in self._producers:
-            self._awaited[header.producer_id] = header.producer_epoch
-            if len(self._awaited) > _AWAITED_MAX:
-                del self._awaited[next(iter(self._awaited))]
-
     def check(self, header: BatchHeader, *, is_coordinators: bool = False) -> AppendedBatch | None:
         """Check a batch before its append. If it is a retry, return the batch that the log has.
 
@@ -137,9 +123,6 @@ class ProducerState:
         """
         producer = self._producers.get(header.producer_id)
         if producer is None:
-            is_awaited = self._awaited.get(header.producer_id) == header.producer_epoch
-            if is_awaited and header.base_sequence > 0:
-                raise _out_of_order(header, "its first batch was refused")
             return None
         first = header.base_sequence
         if header.producer_epoch < producer.producer_epoch:
@@ -207,7 +190,6 @@ class ProducerState:
         """
         producer = self._producers.get(header.producer_id)
         if producer is None:
-            self._awaited.pop(header.producer_id, None)
             producer = self._producers[header.producer_id] = Producer(
                 header.producer_epoch, seen_ms
             )

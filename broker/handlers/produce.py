@@ -63,13 +63,14 @@ def handle(services: BrokerServices, context: RequestContext, request: ProduceRe
     refusal = _refusal(version, request)
     if refusal is not None:
         return fail(request, version, refusal.code, refusal.message)
-    replicas = services.replicas
+    replicas, refused = services.replicas, services.refused_batches
     transactional_id = request.transactional_id
     by_id = version >= 13
     waiting: list[tuple[asyncio.Future[None], PartitionProduceResponse]] = []
     failed: list[tuple[str | bytes, PartitionProduceResponse]] = []
     topics = []
     for topic in request.topic_data:
+        topic_key = topic.topic_id if by_id else topic.name
         results = []
         for data in topic.partition_data:
             index = data.index
@@ -86,6 +87,8 @@ def handle(services: BrokerServices, context: RequestContext, request: ProduceRe
                         "this topic is internal; only the cluster's coordinators write to it",
                     )
                 batch = _checked(data.records)
+                if refused.refusals:
+                    refused.check(topic_key, partition, batch, services.clock.now_ms())
                 if _is_transactional(batch):
                     if transactional_id is None:
                         raise ProtocolError(
@@ -114,7 +117,8 @@ def handle(services: BrokerServices, context: RequestContext, request: ProduceRe
                         BatchIndexAndErrorMessage(index, fault)
                         for index, fault in error.record_errors
                     ]
-                failed.append((topic.topic_id if by_id else topic.name, result))
+                failed.append((topic_key, result))
+                refused.note(topic_key, index, data.records, error.code, services.clock.now_ms())
         topics.append(TopicProduceResponse(topic.name, topic.topic_id, results))
     response = ProduceResponse(topics)
     if acks == 0:

@@ -11,6 +11,7 @@ from broker.discovery.departures import Departures
 from broker.discovery.metadata_answers import MetadataAnswers
 from broker.fetching.sessions import FetchSessionCache
 from broker.handlers.deadlines import Deadlines
+from broker.handlers.refused_batches import RefusedBatches
 from broker.measures.error_counts import ErrorCounts
 from broker.security.authorizer import AllowAll, Authorizer
 from broker.transactions.producer_ids import ProducerIds
@@ -78,6 +79,7 @@ class BrokerServices:
     )
     errors: ErrorCounts = field(default_factory=ErrorCounts)
     deadlines: Deadlines = field(default_factory=Deadlines)
+    refused_batches: RefusedBatches = field(default_factory=RefusedBatches)
     authorizer: Authorizer = field(default_factory=AllowAll)
     departures: Departures = field(default_factory=Departures)
     quotas: ClientQuotas | None = None

@@ -5,7 +5,6 @@ The failed part of a request never reaches its handler, and so changes nothing.
 
 from __future__ import annotations
 
-import contextlib
 import copy
 import dataclasses
 import inspect
@@ -17,13 +16,12 @@ from typing import Any, Final, cast
 from broker.handlers.spec import Answer, CloseConnection, EncodedAnswer
 from broker.network.refusals import with_refusals
 from broker.testing.request import TOPIC_ENTITIES, Request
-from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.protocol.api import ApiKey
 from ottla.protocol.entities import Entity, split
 from ottla.protocol.messages.describe_log_dirs_response import DescribeLogDirsResult
 from ottla.protocol.messages.metadata_response import MetadataResponse
-from ottla.record.batch import read_header
 
 MESSAGE: Final = "a test injected this error"
 BY_TOPIC: Final = frozenset(
@@ -94,7 +92,7 @@ def _by_topic(request: Request, code: ErrorCode, topics: set[Entity]) -> Answer:
     rest, failed = split(request.body, request.version, TOPIC_ENTITIES, lambda t: t not in topics)
     if request.spec.api_key is ApiKey.PRODUCE:
         for part in failed:
-            _note_refused_batches(replace(request, body=part))
+            _note_refused_batches(replace(request, body=part), code)
     # The rest is served first, because with acks=0 an error closes the connection.
     answer = None if rest is None else replace(request, body=rest).handle()
     request.services.errors.note(request.spec.api_key, code)
@@ -102,18 +100,12 @@ def _by_topic(request: Request, code: ErrorCode, topics: set[Entity]) -> Answer:
     return with_refusals(errors.pop(0) if rest is None else answer, errors)
 
 
-def _note_refused_batches(request: Request) -> None:
+def _note_refused_batches(request: Request, code: ErrorCode) -> None:
     """Without this, the second batch of a new producer could overtake its failed first one."""
-    replicas = request.services.replicas
+    refused, now_ms = request.services.refused_batches, request.services.clock.now_ms()
     for topic in request.body.topic_data:
         for data in topic.partition_data:
-            with contextlib.suppress(ProtocolError, DecodeError):
-                header = read_header(data.records or b"")
-                if topic.name:
-                    partition = replicas.partition(topic.name, data.index)
-                else:
-                    partition = replicas.partition_by_id(topic.topic_id, data.index)
-                partition.usable_log.producers.await_first(header)
+            refused.note(topic.name or topic.topic_id, data.index, data.records, code, now_ms)
 
 
 def _fetch(request: Request, code: ErrorCode, topics: set[Entity]) -> Answer:

@@ -22,6 +22,7 @@ from broker.fetching.sessions import FetchSessionCache
 from broker.fetching.settings import FetchSettings
 from broker.handlers import delete_records, fetch, produce
 from broker.handlers.deadlines import Deadlines
+from broker.handlers.refused_batches import RefusedBatches
 from broker.handlers.spec import RequestContext
 from broker.internal.stream import StreamClosed
 from broker.measures.error_counts import ErrorCounts
@@ -232,6 +233,7 @@ class BrokerNode:
             settings=SimpleNamespace(fetching=FetchSettings(bytes_max=1 << 20)),
             errors=ErrorCounts(),
             deadlines=Deadlines(),
+            refused_batches=RefusedBatches(),
             authorizer=AllowAll(),
             peers=None,
             quotas=None,

@@ -48,6 +48,7 @@ class FakeLog:
     timestamps: dict[int, tuple[int, int, int]] = field(default_factory=dict)
     max_timestamp: tuple[int, int, int] | None = None
     epoch_entries: tuple[tuple[int, int], ...] = ((0, 0),)
+    producers: dict[int, object] = field(default_factory=dict)
     asked_ends: list[int] = field(default_factory=list)
 
     @property

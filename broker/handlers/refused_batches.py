@@ -1,0 +1,89 @@
+"""Keeps a producer's next batch from overtaking a batch that was refused.
+
+A log accepts any sequence from a producer that it does not know, because it may have forgotten the
+producer. If the first batch fails and the second is stored, librdkafka reports both as delivered.
+So the later batches fail like the first, until the client has sent the first again.
+
+They do not get OUT_OF_ORDER_SEQUENCE_NUMBER. If the client has dropped the first batch, that code
+would be fatal for librdkafka, while a retriable one only delays it until the refusal expires.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from ottla.core.errors import RETRIABLE, DecodeError, ErrorCode, ProtocolError
+from ottla.protocol.message import Buffer
+from ottla.record.batch import BatchHeader, read_header
+
+if TYPE_CHECKING:
+    from broker.replication.partition import Partition
+
+KEPT_MS: Final = 30_000
+"""Clients' default request time-out. Requests that were in flight have arrived by then."""
+KEPT_MAX: Final = 50_000
+
+
+class _Refusal(NamedTuple):
+    sequence: int
+    code: ErrorCode
+    until_ms: int
+
+
+class RefusedBatches:
+    """The refusals of one broker. `topic` is the name or id that the request uses."""
+
+    __slots__ = ("refusals",)
+
+    def __init__(self) -> None:
+        self.refusals: OrderedDict[tuple[int, ...], _Refusal] = OrderedDict()
+        """The oldest first. While it is empty, `check` need not be called."""
+
+    def note(
+        self, topic: str | bytes, index: int, batch: Buffer | None, code: ErrorCode, now_ms: int
+    ) -> None:
+        """Remember a batch that was not appended, if its producer will send it again."""
+        if code not in RETRIABLE or (header := _sequenced_header(batch)) is None:
+            return
+        self._expire(now_ms)
+        key = _key(topic, index, header)
+        known = self.refusals.get(key)
+        if known is None or header.base_sequence <= known.sequence:
+            self.refusals[key] = _Refusal(header.base_sequence, code, now_ms + KEPT_MS)
+            self.refusals.move_to_end(key)
+        if len(self.refusals) > KEPT_MAX:
+            self.refusals.popitem(last=False)
+
+    def check(self, topic: str | bytes, partition: Partition, batch: Buffer, now_ms: int) -> None:
+        """Raise the error of an earlier batch that `batch` would overtake."""
+        self._expire(now_ms)
+        if (header := _sequenced_header(batch)) is None:
+            return
+        key = _key(topic, partition.index, header)
+        if (refusal := self.refusals.get(key)) is None:
+            return
+        is_later = header.base_sequence > refusal.sequence
+        if is_later and partition.usable_log.producers.get(header.producer_id) is None:
+            raise ProtocolError(
+                refusal.code,
+                f"the batch with sequence {refusal.sequence} was refused and must be sent first",
+            )
+        del self.refusals[key]
+
+    def _expire(self, now_ms: int) -> None:
+        while self.refusals and next(iter(self.refusals.values())).until_ms <= now_ms:
+            self.refusals.popitem(last=False)
+
+
+def _key(topic: str | bytes, index: int, header: BatchHeader) -> tuple[int, ...]:
+    # The hash bounds the memory: the name of a topic that does not exist can have any length.
+    return hash(topic), index, header.producer_id, header.producer_epoch
+
+
+def _sequenced_header(batch: Buffer | None) -> BatchHeader | None:
+    try:
+        header = read_header(batch or b"")
+    except DecodeError:
+        return None
+    return header if header.producer_id >= 0 and header.base_sequence >= 0 else None
