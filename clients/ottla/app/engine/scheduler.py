@@ -14,7 +14,7 @@ from ottla.core.errors import OttlaError
 
 # A fetch starts only below these limits, so one fetch can exceed them. Bytes are those of values.
 AHEAD_RECORDS_MAX: Final = 1_000
-"""More is slower: waiting records leave the CPU's cache and cause full garbage collections."""
+"""More is slower: waiting records leave the CPU's cache."""
 AHEAD_BYTES_MAX: Final = 32 * 2**20
 BLOCKED_PARTITION_BYTES_MAX: Final = 16 * 2**20
 HELD_RECORDS_MAX: Final = 200_000
