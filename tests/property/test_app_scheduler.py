@@ -39,7 +39,7 @@ class History:
         keys = [None, *(b"%d" % key for key in range(source.choice([1, 5, 50])))]
         self.logs = {
             partition: [
-                record(offset, source.choice(keys))
+                record(offset, source.choice(keys), bytes(offset % 7))
                 for offset in sorted(source.sample(range(source.choice([150, 10**6])), 150))
             ]
             for partition in (A, B)
@@ -104,6 +104,13 @@ class History:
             self.due[run] = self.now_ms + self.random.randrange(100)
             self.scheduler.retry(run, self.due[run])
 
+    def weigh(self):
+        for partition, log in self.logs.items():
+            read = log[: len(log) - len(self.unread[partition])]
+            held = [len(one) for one in read if (partition, one.offset()) not in self.finished]
+            lane = self.scheduler._lanes[partition]
+            assert (lane.held_records, lane.held_bytes()) == (len(held), sum(held))
+
     def commit(self):
         for partition, bookmark in self.scheduler.take_bookmarks().items():
             assert bookmark.offset >= self.committed[partition][0]
@@ -115,7 +122,8 @@ def test_each_record_is_committed_once_in_key_order_and_no_free_key_waits():
     for seed in range(100):
         history = History(seed)
         steps = [history.fetch, history.take, history.end, history.commit, history.crash]
-        weights = [10, history.random.choice([10, 40]), 30, 5, 1]
+        steps.append(history.weigh)
+        weights = [10, history.random.choice([10, 40]), 30, 5, 1, 3]
         while len(history.durable) < 300:
             history.now_ms += 1
             assert history.now_ms < 50_000, seed

@@ -7,7 +7,8 @@ Invariants:
 2. The bookmark can name all records that are not fresh. Otherwise no fresh record is examined.
 
 The fast path: while a run is the only thing in progress, it is a slice of the fresh records, and
-nobody reads its keys. They are locked only when a second run is wanted.
+nobody reads its keys. They are locked only when a second run is wanted. Sizes are read only on
+demand, so most records are finished before anybody needs theirs.
 """
 
 from __future__ import annotations
@@ -54,9 +55,10 @@ class Lane(Generic[R]):
     def __init__(self, partition: Partition, bookmark: Bookmark) -> None:
         self.partition = partition
         self.held_records = 0
-        self.held_bytes = 0
         self.last_offset: int | None = None
         """Of the records that were added."""
+        self._held_bytes: int | None = 0
+        """None: not counted. Then all held records are fresh or in the lone run."""
         self._end_offset = bookmark.end_offset
         self._expected = deque(bookmark.unfinished)
         """What the previous owner left unfinished, and has not arrived yet."""
@@ -75,6 +77,13 @@ class Lane(Generic[R]):
     def fresh_records(self) -> int:
         return len(self._fresh)
 
+    def held_bytes(self) -> int:
+        """The size of the values of all held records."""
+        if self._held_bytes is None:
+            running = self._lone.records if self._lone else ()
+            self._held_bytes = sum(map(len, self._fresh)) + sum(map(len, running))
+        return self._held_bytes
+
     def bookmark(self) -> Bookmark:
         end = self._end_offset
         return Bookmark(end, tuple(sorted(filter(end.__gt__, self._open))))
@@ -89,8 +98,8 @@ class Lane(Generic[R]):
         self.last_offset = records[-1].offset()
         if self._expected or first < self._end_offset:
             records = self._without_inherited(records)
-        self._fresh += records
         self._count(records, 1)
+        self._fresh += records
 
     def skip_to(self, offset: int) -> bool:
         """Move the bookmark over offsets without records, if all records are finished."""
@@ -108,7 +117,7 @@ class Lane(Generic[R]):
             self._lone = Run(self, self._fresh[:count])
             del self._fresh[:count]
             return self._lone
-        self._lock_lone()
+        self._leave_fast_path()
         run: Run[R] = Run(self, [])
         self._take_fresh(run, self._take_parked(run, size))
         self._locked |= run.keys
@@ -140,7 +149,7 @@ class Lane(Generic[R]):
 
     def split(self, run: Run[R]) -> None:
         """Let the records of a failed batch start again in runs of half its size."""
-        self._lock_lone()
+        self._leave_fast_path()
         half = (len(run.records) + 1) // 2
         for record in run.records:
             self._run_sizes[record.offset()] = half
@@ -205,7 +214,8 @@ class Lane(Generic[R]):
             count //= 2
         return count
 
-    def _lock_lone(self) -> None:
+    def _leave_fast_path(self) -> None:
+        self._held_bytes = self.held_bytes()
         if (run := self._lone) is not None:
             self._lone = None
             run.keys = set(map(_order_key, run.records))
@@ -214,7 +224,10 @@ class Lane(Generic[R]):
 
     def _count(self, records: list[R], sign: int) -> None:
         self.held_records += sign * len(records)
-        self.held_bytes += sign * sum(map(len, records))
+        if self._open:
+            self._held_bytes = self.held_bytes() + sign * sum(map(len, records))
+        else:
+            self._held_bytes = None
 
 
 def _order_key(record: Stored) -> OrderKey:

@@ -110,22 +110,19 @@ class Scheduler(Generic[R]):
 
     def plan_fetch(self) -> frozenset[Partition] | None:
         """The partitions to leave out of the next fetch. None: there is no room for a fetch."""
-        ahead_records = ahead_bytes = held_records = held_bytes = 0
-        for partition, lane in self._lanes.items():
-            held_records += lane.held_records
-            held_bytes += lane.held_bytes
-            is_blocked = lane not in self._turns
-            if not lane.fresh_records and lane.held_bytes < BLOCKED_PARTITION_BYTES_MAX:
-                self._paused.discard(partition)
-            elif is_blocked:
-                self._paused.add(partition)
-            if not is_blocked and partition not in self._paused:
-                ahead_records += lane.fresh_records
-                ahead_bytes += lane.held_bytes
-        has_room = (
-            ahead_records < AHEAD_RECORDS_MAX
-            and ahead_bytes < AHEAD_BYTES_MAX
-            and held_records < HELD_RECORDS_MAX
-            and held_bytes < HELD_BYTES_MAX
+        holding = [lane for lane in self._lanes.values() if lane.held_records]
+        self._paused = {lane.partition for lane in holding if self._must_pause(lane)}
+        ahead = [one for one in holding if one in self._turns and one.partition not in self._paused]
+        has_room = (  # bytes last: a lane may have to count them
+            sum(lane.fresh_records for lane in ahead) < AHEAD_RECORDS_MAX
+            and sum(lane.held_records for lane in holding) < HELD_RECORDS_MAX
+            and sum(lane.held_bytes() for lane in ahead) < AHEAD_BYTES_MAX
+            and sum(lane.held_bytes() for lane in holding) < HELD_BYTES_MAX
         )
         return frozenset(self._paused) if has_room else None
+
+    def _must_pause(self, lane: Lane[R]) -> bool:
+        """A pause begins when no record may start, and lasts until the lane has room again."""
+        if lane in self._turns and lane.partition not in self._paused:
+            return False
+        return lane.fresh_records > 0 or lane.held_bytes() >= BLOCKED_PARTITION_BYTES_MAX
