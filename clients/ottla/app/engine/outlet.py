@@ -117,6 +117,9 @@ class Outlet:
         del self._producer  # disconnects here, and not in a thread that collects garbage
 
     def _queue(self, outputs: list[Output]) -> None:
+        # A large allocation makes glibc merge the small blocks of the previous wave. Otherwise it
+        # reuses them in scattered order, and `produce` misses the CPU's cache for each record.
+        bytearray(4_096)
         produce = self._producer.produce
         for _, topic, value, key, headers, partition in outputs:
             while True:
