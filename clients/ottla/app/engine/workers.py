@@ -29,7 +29,9 @@ from ottla.app.runner import Services
 
 logger = logging.getLogger("ottla.app")
 
-RUN_RECORDS_MAX: Final = 2_000
+RUN_RECORDS_MAX: Final = 4_000
+_COMPUTING_RUN_SECONDS: Final = 0.012
+"""A run on a thread does not occupy the loop, and its start and end cost more."""
 _OVERDUE_SECONDS: Final = 0.05
 _WAITING_SECONDS: Final = 0.000_2
 """A slower handler probably waits. Long runs would lock keys that other workers could serve."""
@@ -204,5 +206,6 @@ class Workers:
         if record_seconds > _WAITING_SECONDS and self._listener.workers > 1:
             self._size = 1
         else:
-            fitting = int(RUN_SECONDS / max(record_seconds, 1e-9))
+            run_seconds = _COMPUTING_RUN_SECONDS if self._is_computing else RUN_SECONDS
+            fitting = int(run_seconds / max(record_seconds, 1e-9))
             self._size = max(1, min(fitting, 4 * self._size, RUN_RECORDS_MAX))
