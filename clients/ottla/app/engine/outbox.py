@@ -27,6 +27,8 @@ WAVE_RECORDS_MAX: Final = 4_000
 TRANSACTION_RECORDS_MAX: Final = 20_000
 """The limit with `exactly_once`, where each wave costs several round trips."""
 WAVE_BYTES_MAX: Final = 8 * 2**20
+WAVE_SOURCE_BYTES_MAX: Final = 64 * 2**20
+"""An answer keeps its record in memory: if a broker refuses it, the record is a dead letter."""
 AHEAD_SECONDS_MAX: Final = 1.0
 """How long handlers continue while one wave is being written. A crash repeats their work."""
 _NOTICE_SECONDS: Final = 0.5
@@ -56,11 +58,14 @@ class Outbox:
         return (
             len(self._wave.answers) + len(self._wave.dead_letters) < self._records_max
             and self._wave.value_bytes < WAVE_BYTES_MAX
+            and self._wave.source_bytes < WAVE_SOURCE_BYTES_MAX
             and self.writing_seconds < AHEAD_SECONDS_MAX
         )
 
-    def add_answers(self, outputs: list[Output]) -> None:
+    def add_answers(self, outputs: list[Output], sources: list[Message]) -> None:
+        """`sources` includes the records whose calls produced the outputs."""
         if outputs:
+            self._wave.source_bytes += sum(map(len, sources))
             self._wave.answers += outputs
             self._wave.value_bytes += sum(map(len, filter(None, map(itemgetter(2), outputs))))
             self._is_due.set()

@@ -164,14 +164,15 @@ class Workers:
         self._size, self._is_computing = 1, False
         started = len(run.records) - work.withdraw()
         if started:
-            self._outbox.add_answers(work.take_outputs_before(run.records[started - 1]))
+            outputs = work.take_outputs_before(run.records[started - 1])
+            self._outbox.add_answers(outputs, run.records[:started])
             work.settled = started - 1
         self._scheduler.settle(run, work.settled, min(started, 1))
 
     def _end(self, run: Run[Message], work: Work) -> None:
         started = len(run.records) - work.withdraw()
         failed = 0 if work.error is None else started if self._listener.batch else 1
-        self._outbox.add_answers(work.outputs)
+        self._outbox.add_answers(work.outputs, run.records)
         self._scheduler.settle(run, started - failed, failed)
         if handled := work.settled + started - failed:
             self._resize(handled + failed, work.seconds)

@@ -52,6 +52,7 @@ class Wave:
     dead_letters: list[Output] = field(default_factory=list)
     bookmarks: dict[Partition, Bookmark] = field(default_factory=dict)
     value_bytes: int = 0
+    source_bytes: int = 0
 
 
 class Writer:
