@@ -1,1 +1,6 @@
-"""HTTP of a node: health and metrics, for probes and for Prometheus."""
+"""The HTTP listener of a node: its server, and the routes for probes and for Prometheus.
+
+server.py      accepts connections, with or without TLS
+connection.py  uvicorn's protocol, with a limit on every wait
+app.py         the Starlette application; it passes the paths of a `Site` on to broker/web
+"""

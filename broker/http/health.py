@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from broker.http.readiness import Readiness
-from broker.http.server import HttpAnswer, HttpRequest, Route
+from broker.http.routes import HttpAnswer, HttpRequest, Route
 
 
 def health_routes(readiness: Readiness) -> Mapping[str, Route]:

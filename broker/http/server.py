@@ -1,12 +1,13 @@
-"""A small HTTP/1.1 server on the node's own loop: GET and HEAD of a few paths (RFC 9110, 9112).
+"""The HTTP server: Starlette on uvicorn, on the node's own loop.
 
-h11 handles the protocol. The server handles one request of a connection at a time, in a task of its
-own task group. Everything has a limit:
+The first connection loads both libraries. A node that nobody asks needs neither the time nor the
+memory for them. If the site has a certificate, the first byte of a connection decides whether it
+uses TLS, so that probes and scrapes keep their plain address. Everything has a limit:
 
-    connections        CONNECTIONS_MAX; a new one receives a 503 and is closed
-    a request          HEAD_BYTES_MAX for its head, BODY_BYTES_MAX for its body (which is read and
-                       ignored), REQUEST_SECONDS_MAX to receive all of it
-    the response       ANSWER_SECONDS_MAX to create it, SEND_SECONDS_MAX to send it
+    connections        CONNECTIONS_MAX, and those of the site; a new one receives a 503
+    a request          HEAD_BYTES_MAX for its head, BODY_BYTES_MAX for the body that a route
+                       ignores, REQUEST_SECONDS_MAX to receive all of it
+    the response       ANSWER_SECONDS_MAX until it begins, SEND_SECONDS_MAX for a peer to receive it
     between requests   IDLE_SECONDS_MAX, then the connection is closed
 """
 
@@ -15,15 +16,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
-from typing import Final
+import os
+import socket
+import ssl
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final
 
-import h11
-
+from broker.backlog import Backlog
 from broker.binding import bind_fault
+from broker.http.routes import HttpAnswer as HttpAnswer
+from broker.http.routes import HttpLimits, Site
+from broker.http.routes import HttpRequest as HttpRequest
+from broker.http.routes import Route as Route
 from ottla.core.errors import ConfigError
-from ottla.core.tasks import start_in
+
+if TYPE_CHECKING:
+    from broker.http.connection import Connections
 
 logger = logging.getLogger(__name__)
 
@@ -34,195 +42,135 @@ REQUEST_SECONDS_MAX: Final = 10.0
 ANSWER_SECONDS_MAX: Final = 20.0
 SEND_SECONDS_MAX: Final = 20.0
 IDLE_SECONDS_MAX: Final = 120.0
-_READ_BYTES: Final = 16 * 1024
-_BACKLOG: Final = 64
-_PLAIN: Final = "text/plain; charset=utf-8"
-
-
-@dataclass(frozen=True, slots=True)
-class HttpRequest:
-    """A request. `path` has no query, and the names in `headers` are in lower case."""
-
-    method: str
-    path: str
-    headers: Mapping[str, str] = field(default_factory=dict)
-
-
-@dataclass(frozen=True, slots=True)
-class HttpAnswer:
-    """The response of a route. A HEAD request receives it without the body."""
-
-    status: int
-    body: bytes
-    content_type: str = _PLAIN
-
-
-Route = Callable[[HttpRequest], Awaitable[HttpAnswer]]
+_PAUSE_SECONDS: Final = 1.0
+"""The pause after a failed accept. Most often, the process has no file descriptors left."""
+_TLS_HANDSHAKE: Final = b"\x16"
 
 
 class HttpServer:
     """See the module. `start()` binds, `run()` serves until cancelled."""
 
-    def __init__(self, host: str, port: int, routes: Mapping[str, Route]) -> None:
+    def __init__(
+        self, host: str, port: int, routes: Mapping[str, Route], site: Site | None = None
+    ) -> None:
         self._host = host
         self._routes = dict(routes)
-        self._server: asyncio.Server | None = None
-        self._tasks: asyncio.TaskGroup | None = None
-        self._connections = 0
+        self._site = site
+        self._sockets: list[socket.socket] = []
+        self._open = 0
+        self._connections: Connections | None = None
+        self._loading = asyncio.Lock()
         self.port = port
         """After `start()`, the port that is bound."""
 
     async def start(self) -> None:
         """Bind the port; ConfigError if that fails."""
         try:
-            self._server = await asyncio.start_server(
-                self._accept,
-                self._host or None,
-                self.port,
-                limit=HEAD_BYTES_MAX,
-                backlog=_BACKLOG,
-                start_serving=False,
+            bound = await asyncio.get_running_loop().create_server(
+                asyncio.Protocol, self._host or None, self.port, start_serving=False
             )
         except OSError as error:
             raise ConfigError(bind_fault(self._host, self.port, error, "http.listener")) from error
-        self.port = self._server.sockets[0].getsockname()[1]
+        self._sockets = [socket.socket(fileno=os.dup(one.fileno())) for one in bound.sockets]
+        bound.close()
+        try:
+            for one in self._sockets:
+                one.setblocking(False)
+                one.listen(self._connections_max() * 2)
+        except OSError as error:
+            self._close_sockets()
+            raise ConfigError(bind_fault(self._host, self.port, error, "http.listener")) from error
+        self.port = self._sockets[0].getsockname()[1]
 
     async def run(self) -> None:
         """Serve until cancelled. If a route fails, log the error and respond with 500."""
-        server = self._server
-        if server is None:
-            return
         try:
-            async with asyncio.TaskGroup() as self._tasks:
-                await server.start_serving()
-                await asyncio.get_running_loop().create_future()
+            async with asyncio.TaskGroup() as tasks:
+                for listening in self._sockets:
+                    tasks.create_task(self._accept(listening, tasks))
         finally:
-            self._tasks = None
-            server.close()
+            self._close_sockets()
 
-    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if self._connections >= CONNECTIONS_MAX:
-            connection = h11.Connection(h11.SERVER)
-            text = f"{CONNECTIONS_MAX} connections are open: close some, or try again later\n"
-            writer.write(_encoded(connection, HttpAnswer(503, text.encode()), "GET", close=True))
-            writer.close()
-            return
-        if start_in(self._tasks, self._serve(reader, writer)) is None:
-            writer.transport.abort()
-        else:
-            self._connections += 1
+    def _close_sockets(self) -> None:
+        for one in self._sockets:
+            one.close()
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Serve one connection until its peer or a limit ends it."""
-        connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
-        writer.transport.set_write_buffer_limits(0)  # `drain` waits until everything is sent
-        try:
-            while await self._serve_request(connection, reader, writer):
-                connection.start_next_cycle()
-        except (OSError, TimeoutError) as error:
-            peer = writer.get_extra_info("peername")
-            logger.debug("the HTTP connection of %s ended: %s", peer, error)
-        finally:
-            self._connections -= 1
-            if writer.transport.get_write_buffer_size():
-                writer.transport.abort()  # a peer that receives nothing would keep it open
-            else:
-                writer.close()
+    def _connections_max(self) -> int:
+        return CONNECTIONS_MAX + (0 if self._site is None else self._site.connections_max)
 
-    async def _serve_request(
-        self,
-        connection: h11.Connection,
-        reader: asyncio.StreamReader,
-        writer: asyncio.StreamWriter,
-    ) -> bool:
-        """Serve one request and return whether the connection can be used again."""
-        try:
-            request = await _read_request(connection, reader)
-        except h11.RemoteProtocolError as error:
-            if connection.our_state in (h11.IDLE, h11.SEND_RESPONSE):
-                answer = HttpAnswer(error.error_status_hint, f"{error}\n".encode())
-                await _send(writer, _encoded(connection, answer, "GET", close=True))
-            return False
-        if request is None:
-            return False
-        answer = await self._answer(request)
-        await _send(writer, _encoded(connection, answer, request.method))
-        return connection.our_state is h11.DONE and connection.their_state is h11.DONE
-
-    async def _answer(self, request: HttpRequest) -> HttpAnswer:
-        route = self._routes.get(request.path)
-        if route is None:
-            known = ", ".join(sorted(self._routes))
-            return HttpAnswer(404, f"there is no {request.path}; known paths: {known}\n".encode())
-        if request.method not in ("GET", "HEAD"):
-            return HttpAnswer(405, b"only GET and HEAD are supported\n")
-        try:
-            async with asyncio.timeout(ANSWER_SECONDS_MAX):
-                return await route(request)
-        except TimeoutError:
-            return HttpAnswer(503, b"the response took too long; try again later\n")
-        except Exception:
-            logger.exception("%s failed", request.path)
-            return HttpAnswer(500, b"the request failed; the node's log has the cause\n")
-
-
-async def _read_request(
-    connection: h11.Connection, reader: asyncio.StreamReader
-) -> HttpRequest | None:
-    """Return the next request, body received; None if the peer has closed the connection."""
-    request: HttpRequest | None = None
-    body_bytes = 0
-    has_begun = bool(connection.trailing_data[0])
-    bound = asyncio.timeout(REQUEST_SECONDS_MAX if has_begun else IDLE_SECONDS_MAX)
-    async with bound:
+    async def _accept(self, listening: socket.socket, tasks: asyncio.TaskGroup) -> None:
+        backlog = Backlog(listening)
         while True:
-            event = connection.next_event()
-            match event:
-                case h11.NEED_DATA:
-                    data = await reader.read(_READ_BYTES)
-                    if data and not has_begun:
-                        has_begun = True
-                        bound.reschedule(asyncio.get_running_loop().time() + REQUEST_SECONDS_MAX)
-                    connection.receive_data(data)
-                case h11.Request():
-                    request = HttpRequest(
-                        event.method.decode("ascii"),
-                        event.target.decode("ascii").partition("?")[0],
-                        {name.decode(): value.decode("latin-1") for name, value in event.headers},
-                    )
-                case h11.Data():
-                    body_bytes += len(event.data)
-                    if body_bytes > BODY_BYTES_MAX:
-                        raise h11.RemoteProtocolError(
-                            f"the body exceeds {BODY_BYTES_MAX} bytes", error_status_hint=413
-                        )
-                case h11.EndOfMessage():
-                    return request
-                case _:
-                    return None
+            try:
+                client, _ = await backlog.accept()
+            except OSError as error:
+                logger.error("http.listener cannot accept connections: %s", error)
+                await asyncio.sleep(_PAUSE_SECONDS)
+                continue
+            if self._open >= self._connections_max():
+                _refuse(client, self._open)
+            else:
+                self._open += 1
+                tasks.create_task(self._serve(client))
+
+    async def _serve(self, client: socket.socket) -> None:
+        """Serve one connection until its peer or a limit ends it."""
+        try:
+            with contextlib.ExitStack() as undo:
+                undo.callback(client.close)
+                client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                connections = await self._load()
+                tls = await self._tls_of(client)
+                undo.pop_all()
+            await connections.serve(client, tls)
+        except OSError as error:  # also time-outs and failed handshakes
+            logger.debug("an HTTP connection ended: %s", error)
+        except Exception:
+            logger.exception("an HTTP connection failed")
+        finally:
+            self._open -= 1
+
+    async def _tls_of(self, client: socket.socket) -> ssl.SSLContext | None:
+        """Return the context for a connection that begins with a TLS handshake."""
+        if self._site is None or self._site.tls() is None:
+            return None
+        loop = asyncio.get_running_loop()
+        readable = asyncio.Event()
+        loop.add_reader(client.fileno(), readable.set)
+        try:
+            async with asyncio.timeout(IDLE_SECONDS_MAX):
+                await readable.wait()
+        finally:
+            loop.remove_reader(client.fileno())
+        return self._site.tls() if client.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE else None
+
+    async def _load(self) -> Connections:
+        async with self._loading:
+            if self._connections is None:
+                self._connections = await asyncio.to_thread(self._import)
+        return self._connections
+
+    def _import(self) -> Connections:
+        from broker.http.app import HttpApp
+        from broker.http.connection import Connections
+
+        limits = HttpLimits(
+            HEAD_BYTES_MAX,
+            BODY_BYTES_MAX,
+            REQUEST_SECONDS_MAX,
+            ANSWER_SECONDS_MAX,
+            SEND_SECONDS_MAX,
+            IDLE_SECONDS_MAX,
+        )
+        return Connections(HttpApp(self._routes, self._site, limits), limits)
 
 
-def _encoded(
-    connection: h11.Connection, answer: HttpAnswer, method: str, *, close: bool = False
-) -> bytes:
-    headers = [
-        ("content-type", answer.content_type),
-        ("content-length", str(len(answer.body))),
-        ("cache-control", "no-store"),
-    ]
-    if answer.status == 405:
-        headers.append(("allow", "GET, HEAD"))
-    if close:
-        headers.append(("connection", "close"))
-    events: list[h11.Event] = [h11.Response(status_code=answer.status, headers=headers)]
-    if method != "HEAD":
-        events.append(h11.Data(data=answer.body))
-    events.append(h11.EndOfMessage())
-    return b"".join(connection.send(event) or b"" for event in events)
-
-
-async def _send(writer: asyncio.StreamWriter, data: bytes) -> None:
-    writer.write(data)
-    async with asyncio.timeout(SEND_SECONDS_MAX):
-        with contextlib.suppress(ConnectionError):
-            await writer.drain()
+def _refuse(client: socket.socket, open_count: int) -> None:
+    text = f"{open_count} connections are open: close some, or try again later\n"
+    head = (
+        "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain; charset=utf-8\r\n"
+        f"content-length: {len(text)}\r\ncache-control: no-store\r\nconnection: close\r\n\r\n"
+    )
+    with client, contextlib.suppress(OSError):
+        client.send((head + text).encode())
+        client.recv(HEAD_BYTES_MAX)  # unread bytes would turn the close into a reset

@@ -14,7 +14,7 @@ from prometheus_client.core import (
     Metric,
 )
 
-from broker.http.server import HttpAnswer, HttpRequest
+from broker.http.routes import HttpAnswer, HttpRequest
 from broker.measures.durations import Durations
 from broker.metrics.exposition import Encoder, negotiate, pieces
 from broker.metrics.families import Family, with_durations

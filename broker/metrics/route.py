@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from broker.http.server import HttpAnswer, HttpRequest
+from broker.http.routes import HttpAnswer, HttpRequest
 
 if TYPE_CHECKING:
     from broker.broker_rooms import BrokerRooms

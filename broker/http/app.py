@@ -1,0 +1,116 @@
+"""The ASGI application of the HTTP listener: the routes, the site, and the limits of a response."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Mapping
+
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.types import Message, Receive, Scope, Send
+
+from broker.http.connection import CONNECTION, HttpConnection
+from broker.http.routes import HttpAnswer, HttpLimits, HttpRequest, Route, Site
+
+logger = logging.getLogger(__name__)
+
+_READING = ("GET", "HEAD")
+
+
+class HttpApp:
+    """See the module. A request that only reads is cancelled when its peer leaves."""
+
+    def __init__(self, routes: Mapping[str, Route], site: Site | None, limits: HttpLimits) -> None:
+        self._routes = routes
+        self._site = site
+        self._limits = limits
+        self._site_connections = 0
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        connection: HttpConnection = scope["state"][CONNECTION]
+        if connection.closed.is_set():
+            return
+        deadline = asyncio.timeout(self._limits.answer_seconds_max)
+        has_begun = False
+
+        async def send_response(message: Message) -> None:
+            nonlocal has_begun
+            if not has_begun and not deadline.expired() and not connection.closed.is_set():
+                deadline.reschedule(None)
+            has_begun = True
+            await send(message)
+
+        def cancel() -> None:
+            with contextlib.suppress(RuntimeError):  # the deadline has passed already
+                deadline.reschedule(0)
+
+        connection.on_lost = cancel if scope["method"] in _READING else None
+        try:
+            async with deadline:
+                await self._serve(connection, scope, receive, send_response)
+            return
+        except (ClientDisconnect, asyncio.CancelledError):
+            return  # uvicorn would log the stop of the node as an error
+        except TimeoutError:
+            failure = HttpAnswer(503, b"the response took too long; try again later\n")
+        except Exception:
+            logger.exception("%r failed", scope["path"])
+            failure = HttpAnswer(500, b"the request failed; the node's log has the cause\n")
+        if has_begun:
+            connection.transport.abort()
+            await connection.closed.wait()
+        else:
+            await _response(failure)(scope, receive, send)
+
+    async def _serve(
+        self, connection: HttpConnection, scope: Scope, receive: Receive, send: Send
+    ) -> None:
+        site = self._site
+        if site is None or not site.serves(scope["path"]):
+            response = await self._route(Request(scope, receive))
+        elif self._admits(connection, site):
+            await site(scope, receive, send)
+            return
+        else:
+            text = f"{site.connections_max} connections are open (http.max.connections)\n"
+            response = _response(HttpAnswer(503, text.encode()), close=True)
+        await response(scope, receive, send)
+
+    def _admits(self, connection: HttpConnection, site: Site) -> bool:
+        """Count the connections of the site, so that they leave room for probes and scrapes."""
+        if connection.on_release is None:
+            if self._site_connections >= site.connections_max:
+                return False
+            self._site_connections += 1
+            connection.on_release = self._release
+        return True
+
+    def _release(self) -> None:
+        self._site_connections -= 1
+
+    async def _route(self, request: Request) -> Response:
+        body_bytes = 0
+        async for piece in request.stream():
+            body_bytes += len(piece)
+            if body_bytes > self._limits.body_bytes_max:
+                text = f"the body exceeds {self._limits.body_bytes_max} bytes\n"
+                return _response(HttpAnswer(413, text.encode()), close=True)
+        path = request.scope["raw_path"].decode("ascii")
+        route = self._routes.get(path)
+        if route is None:
+            text = f"there is no {path}; known paths: {', '.join(sorted(self._routes))}\n"
+            return _response(HttpAnswer(404, text.encode()))
+        if request.method not in _READING:
+            return _response(HttpAnswer(405, b"only GET and HEAD are supported\n"))
+        return _response(await route(HttpRequest(request.method, path, dict(request.headers))))
+
+
+def _response(answer: HttpAnswer, *, close: bool = False) -> Response:
+    headers = {"content-type": answer.content_type, "cache-control": "no-store"}
+    if answer.status == 405:
+        headers["allow"] = "GET, HEAD"
+    if close:
+        headers["connection"] = "close"
+    return Response(answer.body, answer.status, headers)

@@ -1,0 +1,179 @@
+"""uvicorn's HTTP/1.1 protocol, with the limits that uvicorn lacks.
+
+uvicorn waits without end for the first request, for the rest of a request, and for a peer that
+receives nothing. It also lets a request run on after its peer has left.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+import ssl
+import sys
+from collections.abc import Callable
+from http import HTTPStatus
+from typing import Final
+
+import h11
+from starlette.types import ASGIApp
+from uvicorn.config import Config
+from uvicorn.protocols.http.h11_impl import H11Protocol
+from uvicorn.server import ServerState
+
+from broker.http.routes import HttpLimits
+
+CONNECTION: Final = "ottla.connection"
+"""The key of a request's `HttpConnection` in the ASGI scope's state."""
+_PIECE_BYTES: Final = 16 * 1024
+
+
+class Connections:
+    """Serves accepted sockets with one ASGI application."""
+
+    def __init__(self, app: ASGIApp, limits: HttpLimits) -> None:
+        # uvicorn warns of every invalid request, so any peer could fill the log.
+        logging.getLogger("uvicorn.error").setLevel(logging.ERROR)
+        self._limits = limits
+        self._config = Config(
+            app,
+            http=H11Protocol,
+            ws="none",
+            lifespan="off",
+            interface="asgi3",
+            log_config=None,
+            access_log=False,
+            proxy_headers=False,
+            workers=1,  # the default is read from a variable
+            timeout_keep_alive=int(limits.idle_seconds_max),
+            h11_max_incomplete_event_size=limits.head_bytes_max,
+        )
+        self._config.load()
+
+    async def serve(self, client: socket.socket, tls: ssl.SSLContext | None) -> None:
+        """Own `client` until its connection and its requests have ended. Raises OSError."""
+        connection = HttpConnection(self._config, self._limits)
+        transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
+            lambda: connection,
+            client,
+            ssl=tls,
+            ssl_handshake_timeout=None if tls is None else self._limits.request_seconds_max,
+        )
+        try:
+            await connection.closed.wait()
+            if connection.tasks:
+                await asyncio.wait(connection.tasks)
+        finally:
+            transport.abort()
+            for task in connection.tasks:
+                task.cancel()
+            if connection.tasks:
+                await asyncio.wait(connection.tasks)
+            connection.release()
+
+
+class HttpConnection(H11Protocol):
+    """One connection."""
+
+    def __init__(self, config: Config, limits: HttpLimits) -> None:
+        super().__init__(config, ServerState(), {CONNECTION: self})
+        self._limits = limits
+        self._receiving: asyncio.TimerHandle | None = None
+        self._sending: asyncio.TimerHandle | None = None
+        self.closed = asyncio.Event()
+        self.on_lost: Callable[[], None] | None = None
+        """Ends the current request if the peer leaves."""
+        self.on_release: Callable[[], None] | None = None
+
+    def certificate(self) -> ssl.SSLObject | None:
+        """Return the TLS session if the peer has shown a certificate, which is then verified."""
+        session: ssl.SSLObject | None = self.transport.get_extra_info("ssl_object")
+        return session if session is not None and session.getpeercert(True) else None
+
+    def release(self) -> None:
+        """The connection and its requests have ended."""
+        if self.on_release is not None:
+            self.on_release()
+        # Without these cycles, the buffers of the last request are freed at once.
+        self.app_state = {}
+        self.scope = self.cycle = None  # type: ignore[assignment]
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        self.timeout_keep_alive_task = self.loop.call_later(
+            self._limits.idle_seconds_max, transport.close
+        )
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(exc)
+        for timer in (self._receiving, self._sending, self.timeout_keep_alive_task):
+            if timer is not None:
+                timer.cancel()
+        if self.on_lost is not None:
+            self.on_lost()
+        self.closed.set()
+
+    def data_received(self, data: bytes) -> None:
+        # h11 checks the size of a head only while the head is incomplete.
+        for start in range(0, len(data), _PIECE_BYTES):
+            if not self.transport.is_closing():
+                super().data_received(data[start : start + _PIECE_BYTES])
+        self._watch_request()
+
+    def on_response_complete(self) -> None:
+        super().on_response_complete()
+        self._watch_request()
+        self._watch_response()
+
+    def pause_writing(self) -> None:
+        super().pause_writing()
+        self._watch_response()
+
+    def resume_writing(self) -> None:
+        super().resume_writing()
+        self._watch_response()
+
+    def send_400_response(self, msg: str) -> None:
+        """Respond with h11's status and reason, for example 431 for a head that is too large."""
+        error = sys.exception()
+        status = error.error_status_hint if isinstance(error, h11.ProtocolError) else 400
+        if self.conn.our_state in (h11.IDLE, h11.SEND_RESPONSE):
+            body = f"{error}\n".encode()
+            head = (
+                f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\n"
+                f"content-type: text/plain; charset=utf-8\r\ncontent-length: {len(body)}\r\n"
+                "cache-control: no-store\r\nconnection: close\r\n\r\n"
+            )
+            self.transport.write(head.encode() + body)
+        if self.cycle is not None:
+            self.cycle.disconnected = True  # its response would follow this one
+        self.transport.close()
+        self._watch_response()
+
+    def _watch_request(self) -> None:
+        """Limit the time from the first byte of a request to its last."""
+        state = self.conn.their_state
+        if state is h11.SEND_BODY or (state is h11.IDLE and self.conn.trailing_data[0]):
+            if self._receiving is None and not self.closed.is_set():
+                seconds = self._limits.request_seconds_max
+                self._receiving = self.loop.call_later(seconds, self.transport.abort)
+            return
+        if self._receiving is not None:
+            self._receiving.cancel()
+            self._receiving = None
+        if state is h11.IDLE and self.timeout_keep_alive_task is None:
+            # The rest of a body has arrived after its response.
+            seconds = self._limits.idle_seconds_max
+            self.timeout_keep_alive_task = self.loop.call_later(seconds, self.transport.close)
+
+    def _watch_response(self) -> None:
+        """Limit the time for which bytes wait until the peer receives them."""
+        if self._sending is not None:
+            self._sending.cancel()
+            self._sending = None
+        if not self.closed.is_set() and self.transport.get_write_buffer_size():
+            self._sending = self.loop.call_later(self._limits.send_seconds_max, self._end_if_stuck)
+
+    def _end_if_stuck(self) -> None:
+        if self.transport.get_write_buffer_size():
+            self.transport.abort()

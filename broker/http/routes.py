@@ -1,0 +1,64 @@
+"""What the HTTP server serves. This module loads neither Starlette nor uvicorn."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from starlette.types import Receive, Scope, Send
+
+
+@dataclass(frozen=True, slots=True)
+class HttpRequest:
+    """A request. `path` has no query, and the names in `headers` are in lower case."""
+
+    method: str
+    path: str
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class HttpAnswer:
+    """The response of a route. A HEAD request receives it without the body."""
+
+    status: int
+    body: bytes
+    content_type: str = "text/plain; charset=utf-8"
+
+
+Route = Callable[[HttpRequest], Awaitable[HttpAnswer]]
+"""Serves GET and HEAD of one path, to everyone who can connect."""
+
+
+class Site(Protocol):
+    """An ASGI application beside the routes: the console and the HTTP API."""
+
+    @property
+    def connections_max(self) -> int:
+        """How many connections may use the site, besides those that the routes may have."""
+        ...
+
+    def tls(self) -> ssl.SSLContext | None:
+        """Return the context of a new connection that begins with TLS. None: there is no TLS."""
+        ...
+
+    def serves(self, path: str) -> bool: ...
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve a request. The site limits the size of its body."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class HttpLimits:
+    """The limits of a connection; server.py describes them. All are inclusive."""
+
+    head_bytes_max: int
+    body_bytes_max: int
+    request_seconds_max: float
+    answer_seconds_max: float
+    send_seconds_max: float
+    idle_seconds_max: float
