@@ -16,10 +16,10 @@ from types import TracebackType
 from typing import Self
 
 from ottla.client.admin import Admin
-from ottla.client.model import OffsetSpec
+from ottla.client.model import OffsetSpec, PartitionDescription
 from ottla.client.options import ClientOptions
 from ottla.client.security import Security
-from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.local.cluster import LocalCluster
 from ottla.local.control import EXEMPT_CLIENT_ID, Control
@@ -33,6 +33,7 @@ from ottla.testing.faults import Faults
 
 _START_TRIES_MAX = 3
 _POLL_SECONDS = 0.05
+_NEW_TOPIC_SECONDS_MAX = 5.0
 
 
 class Cluster(Faults):
@@ -216,9 +217,7 @@ class Cluster(Faults):
         """The broker that leads a partition. If there is none, wait up to 15 s for an election."""
         deadline = time.monotonic() + 15.0
         while True:
-            with self._admin() as admin:
-                description = admin.describe_topic(topic)
-            for known in description.partitions:
+            for known in self._partitions(topic):
                 if known.index == partition and known.leader_id is not None:
                     return known.leader_id
             if time.monotonic() > deadline:
@@ -237,9 +236,7 @@ class Cluster(Faults):
         """Wait until every replica of a topic is in sync."""
         deadline = time.monotonic() + seconds_max
         while True:
-            with self._admin() as admin:
-                partitions = admin.describe_topic(topic).partitions
-            behind = [p.index for p in partitions if set(p.isr) != set(p.replicas)]
+            behind = [p.index for p in self._partitions(topic) if set(p.isr) != set(p.replicas)]
             if not behind:
                 return
             if time.monotonic() > deadline:
@@ -331,6 +328,19 @@ class Cluster(Faults):
         options = ClientOptions.make(15.0, security=self.security)
         options = replace(options, client_id=EXEMPT_CLIENT_ID)
         return Admin(",".join(map(self.address, nodes)), options=options)
+
+    def _partitions(self, topic: str) -> tuple[PartitionDescription, ...]:
+        """Wait for a new topic: the broker that responds may not be the one that created it."""
+        deadline = time.monotonic() + _NEW_TOPIC_SECONDS_MAX
+        while True:
+            try:
+                with self._admin() as admin:
+                    return admin.describe_topic(topic).partitions
+            except ProtocolError as error:
+                is_unknown = error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                if not is_unknown or time.monotonic() > deadline:
+                    raise
+            time.sleep(_POLL_SECONDS)
 
     def _brokers_seen(self, node_id: int) -> set[int]:
         address = self.address(node_id)
