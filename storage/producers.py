@@ -16,13 +16,16 @@ A snapshot, big endian::
             | timestamp int64 } }
     | decided count uint32 | { first offset int64 | marker offset int64 }
 
+The HTTP API derives a producer id from each idempotency key, so there can be one for every request.
+These ids begin at DERIVED_ID_MIN. A log remembers only the DERIVED_KEPT that appended last.
+
 Departure from Kafka: a producer expires by the time at which this broker last saw it, and not by
 the timestamps of its records. Those may be old when a producer replays old data.
 """
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from operator import itemgetter
@@ -33,6 +36,8 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader
 
 BATCHES_KEPT = 5
+DERIVED_ID_MIN = 1 << 62  # controllers allocate ids from 0 on
+DERIVED_KEPT = 10_000
 _SEQUENCE_MAX = 2**31 - 1
 _EPOCH_MAX = 2**15 - 1
 _NONE = -1
@@ -72,7 +77,7 @@ class Producer:
         self.coordinator_epoch = _NONE
         self.seen_ms = seen_ms
         self.transaction_first_offset: int | None = None
-        self.batches: deque[AppendedBatch] = deque(maxlen=BATCHES_KEPT)
+        self.batches: list[AppendedBatch] = []  # an empty deque alone takes 600 bytes
 
     @property
     def last_sequence(self) -> int:
@@ -83,10 +88,11 @@ class Producer:
 class ProducerState:
     """The producers of one log. `check` only decides; `update` and `end_transaction` mutate."""
 
-    __slots__ = ("_decided", "_open", "_producers")
+    __slots__ = ("_decided", "_derived", "_open", "_producers")
 
     def __init__(self) -> None:
         self._producers: dict[int, Producer] = {}
+        self._derived: OrderedDict[int, None] = OrderedDict()  # ascending by their last append
         self._open: dict[int, int] = {}  # producer id -> first offset, ascending by offset
         # (first offset, marker offset) of transactions that ended, until the marker is committed.
         self._decided: deque[tuple[int, int]] = deque()
@@ -208,9 +214,21 @@ class ProducerState:
                     header.max_timestamp,
                 )
             )
+            if len(producer.batches) > BATCHES_KEPT:
+                del producer.batches[0]
         if header.is_transactional and producer.transaction_first_offset is None:
             producer.transaction_first_offset = header.base_offset
             self._open[header.producer_id] = header.base_offset
+        if header.producer_id >= DERIVED_ID_MIN:
+            self._note_derived(header.producer_id)
+
+    def _note_derived(self, producer_id: int) -> None:
+        self._derived[producer_id] = None
+        self._derived.move_to_end(producer_id)
+        if len(self._derived) > DERIVED_KEPT:
+            oldest, _ = self._derived.popitem(last=False)
+            if oldest not in self._open:
+                del self._producers[oldest]
 
     def end_transaction(
         self,
@@ -277,6 +295,7 @@ class ProducerState:
         ]
         for producer_id in late:
             del self._producers[producer_id]
+            self._derived.pop(producer_id, None)
         return len(late)
 
     def encode(self) -> bytes:
@@ -333,6 +352,12 @@ class ProducerState:
                 producer.batches.append(AppendedBatch(*_BATCH.unpack_from(data, position)))
                 position += _BATCH.size
         state._open = dict(_by_first_offset(state._producers))
+        derived = [
+            (producer.batches[-1].last_offset, producer_id)
+            for producer_id, producer in state._producers.items()
+            if producer_id >= DERIVED_ID_MIN and producer.batches
+        ]
+        state._derived = OrderedDict((producer_id, None) for _, producer_id in sorted(derived))
         (decided_count,) = _COUNT.unpack_from(data, position)
         position += _COUNT.size
         for _ in range(decided_count):
