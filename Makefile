@@ -38,7 +38,7 @@ format: $(READY) ## Format and mend what can be mended
 
 # protoc looks for its plugins on the PATH. A virtual path (package/generated=proto) makes the imports
 # inside generated code right.
-CONTRACTS := controller/control controller/metadata controller/raft broker/replication broker/transactions broker/high_watermarks broker/links broker/shares
+CONTRACTS := controller/control controller/metadata controller/raft broker/replication broker/transactions broker/high_watermarks broker/links broker/shares broker/gateway
 generate: $(READY) ## Write the code and the pages of docs/ that are made from others
 	@for contract in $(CONTRACTS); do \
 	  folder=$${contract%/*}/generated; name=$${contract##*/}; \
@@ -65,7 +65,7 @@ version: ## Set the version wherever it stands: NEW=0.3.0
 	sed -i -E 's/"ottla(-server)?==[^"]*"/"ottla\1==$(NEW)"/' pyproject.toml clients/pyproject.toml
 	sed -i 's/newTag: .*/newTag: $(NEW)/' deploy/kubernetes/base/kustomization.yaml
 
-PLAIN := not root and not apache_kafka and not compose and not package and not released
+PLAIN := not root and not apache_kafka and not compose and not browser and not package and not released
 # Two runs side by side: those that wait for processes and clients, and those that only compute.
 test: $(READY) ## All tests that need neither root nor packages of the system
 	@pure="tests/unit tests/property tests/simulation"; log=$$(mktemp); \
@@ -82,6 +82,10 @@ property-long: $(READY) ## Property tests with 10,000 examples a machine; TESTS=
 faults: $(READY) ## The tests that break real disks and networks; as root
 	@test "$$(id -u)" = 0 || { echo "make faults mounts file systems and makes network namespaces: run it as root"; exit 1; }
 	$(BIN)/python -m pytest -m root tests
+
+.PHONY: browser
+browser: $(READY) ## Use the console in headless Chromium; SCREENSHOTS=1 renews those of docs/; needs chromium
+	$(if $(SCREENSHOTS),OTTLA_SCREENSHOTS=docs/screenshots) $(BIN)/python -m pytest -m browser tests/web
 
 compose: $(READY) ## Build the image, run docker-compose.yml and break it; as root where no Docker engine answers
 	$(BIN)/python -m pytest -m compose -o faulthandler_timeout=900 --durations=0 tests/compose
@@ -132,6 +136,10 @@ $(VENV)/.benchmark-ready: $(READY) pyproject.toml
 .PHONY: bench-compare
 bench-compare: $(VENV)/.benchmark-ready $(KAFKA_JARS)/.ready ## Ottla and Apache Kafka side by side; ONLY=a,b ROUNDS=n MINUTES=n AIMS=1 SHORT=1 RENDER=1 PEER=command; needs java and mvn
 	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.benchmark.compare $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SHORT),--short) $(if $(AIMS),--aims) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RENDER),--render) $(if $(SUSTAINED_MINUTES),--sustained-minutes $(SUSTAINED_MINUTES))
+
+.PHONY: bench-console
+bench-console: $(READY) ## Measure the console with 10,000 partitions, its cost for producers, and the HTTP API; ONLY=scale,noise,api
+	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.console $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS))
 
 .PHONY: bench-listener
 bench-listener: $(VENV)/.benchmark-ready ## A listener of ottla.app beside FastStream and a confluent-kafka loop; ROUNDS=n ONLY=listener

@@ -1,5 +1,6 @@
 # Three brokers, three controllers and Prometheus on one machine; nothing to be edited:
 #   docker compose up -d --wait                      clients on this machine: localhost:9092
+#                                                    the console: http://localhost:9404
 #   docker compose --profile dashboards up -d        Grafana as well: http://localhost:3000
 # A container in the network ottla_default reaches the brokers at broker-1:9092, broker-2:9092 and
 # broker-3:9092. Ports are published on loopback alone, since nothing here asks who a client is.
@@ -72,6 +73,8 @@ x-broker: &broker
   OTTLA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT
   # Clients need no certificate: only this network reaches INSIDE, and OUTSIDE is published on loopback.
   OTTLA_ALLOW_PLAINTEXT: "true"
+  # The same holds for the console and the HTTP API. Remove this before you publish them elsewhere.
+  OTTLA_HTTP_PUBLISHED_ON_LOOPBACK: "true"
 
 x-controller-limits: &controller-limits
   resources:
@@ -181,6 +184,7 @@ services:
       OTTLA_ADVERTISED_INTERNAL_LISTENER: broker-1:19092
     ports:
       - 127.0.0.1:${OTTLA_PORT_1:-9092}:9094
+      - 127.0.0.1:${OTTLA_HTTP_PORT_1:-9404}:9404
     volumes:
       - broker-1:/var/lib/ottla
       - broker-1-certificates:/certificates:ro
@@ -195,6 +199,7 @@ services:
       OTTLA_ADVERTISED_INTERNAL_LISTENER: broker-2:19092
     ports:
       - 127.0.0.1:${OTTLA_PORT_2:-9093}:9094
+      - 127.0.0.1:${OTTLA_HTTP_PORT_2:-9405}:9404
     volumes:
       - broker-2:/var/lib/ottla
       - broker-2-certificates:/certificates:ro
@@ -208,6 +213,7 @@ services:
       OTTLA_ADVERTISED_INTERNAL_LISTENER: broker-3:19092
     ports:
       - 127.0.0.1:${OTTLA_PORT_3:-9094}:9094
+      - 127.0.0.1:${OTTLA_HTTP_PORT_3:-9406}:9404
     volumes:
       - broker-3:/var/lib/ottla
       - broker-3-certificates:/certificates:ro

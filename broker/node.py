@@ -124,9 +124,10 @@ class Node:
         where = parts.settings.addresses.http()
         if where is not None:
             routes = {**health_routes(parts.readiness), "/metrics": parts.metrics.answer}
-            server = HttpServer(where.host, where.port, routes)
+            server = HttpServer(where.host, where.port, routes, parts.web)
             await server.start()
             parts.start(group, server.run())
+            parts.start(group, parts.web.run())
 
     async def _listen_internally(self, server: GrpcServer, tls: NodeTls) -> None:
         where = self._parts.settings.addresses.internal()

@@ -112,6 +112,18 @@ class Audit:
             names = [name for kind in ENTITY_TYPES[resource] for name in found.get(kind, ())]
         self._refuse(services, context, spec, ((name, code) for name in names))
 
+    def note_refused_visit(
+        self, session: Session, operation: Operation, resource: ResourceType, name: str
+    ) -> None:
+        """The console or the HTTP API refused a user before it sent a request."""
+        code = REFUSAL_CODES[resource]
+        where = (session.host, session.listener_name, "HTTP")
+        self._note(
+            Entry(
+                cut(session.principal), None, *where, operation.name, resource.name, cut(name), code
+            )
+        )
+
     def note_refused_login(self, session: Session, api: ApiKey, reason: str) -> None:
         """A client did not authenticate. `api` is the request that was refused."""
         self._note(

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class LinksStub(object):
-    """Both services exist from metadata.version 26 on. Their payloads are in shares.proto.
+    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto.
     """
 
     def __init__(self, channel):
@@ -45,10 +45,15 @@ class LinksStub(object):
                 request_serializer=broker_dot_generated_dot_links__pb2.Call.SerializeToString,
                 response_deserializer=broker_dot_generated_dot_links__pb2.Reply.FromString,
                 _registered_method=True)
+        self.Gateway = channel.stream_stream(
+                '/ottla.links.v1.Links/Gateway',
+                request_serializer=broker_dot_generated_dot_links__pb2.Call.SerializeToString,
+                response_deserializer=broker_dot_generated_dot_links__pb2.Reply.FromString,
+                _registered_method=True)
 
 
 class LinksServicer(object):
-    """Both services exist from metadata.version 26 on. Their payloads are in shares.proto.
+    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto.
     """
 
     def ShareStates(self, request_iterator, context):
@@ -60,6 +65,13 @@ class LinksServicer(object):
 
     def DeadLetters(self, request_iterator, context):
         """DeadLetterBatch and an empty response, for the leader of a dead letter partition.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Gateway(self, request_iterator, context):
+        """The messages of gateway.proto, for users of the console and the HTTP API.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -78,6 +90,11 @@ def add_LinksServicer_to_server(servicer, server):
                     request_deserializer=broker_dot_generated_dot_links__pb2.Call.FromString,
                     response_serializer=broker_dot_generated_dot_links__pb2.Reply.SerializeToString,
             ),
+            'Gateway': grpc.stream_stream_rpc_method_handler(
+                    servicer.Gateway,
+                    request_deserializer=broker_dot_generated_dot_links__pb2.Call.FromString,
+                    response_serializer=broker_dot_generated_dot_links__pb2.Reply.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'ottla.links.v1.Links', rpc_method_handlers)
@@ -87,7 +104,7 @@ def add_LinksServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Links(object):
-    """Both services exist from metadata.version 26 on. Their payloads are in shares.proto.
+    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto.
     """
 
     @staticmethod
@@ -132,6 +149,33 @@ class Links(object):
             request_iterator,
             target,
             '/ottla.links.v1.Links/DeadLetters',
+            broker_dot_generated_dot_links__pb2.Call.SerializeToString,
+            broker_dot_generated_dot_links__pb2.Reply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Gateway(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/ottla.links.v1.Links/Gateway',
             broker_dot_generated_dot_links__pb2.Call.SerializeToString,
             broker_dot_generated_dot_links__pb2.Reply.FromString,
             options,

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class LinksStub:
-    """Both services exist from metadata.version 26 on. Their payloads are in shares.proto."""
+    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -37,19 +37,23 @@ class LinksStub:
     """StateRequest and StateResponse, for a share coordinator."""
     DeadLetters: _grpc.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]
     """DeadLetterBatch and an empty response, for the leader of a dead letter partition."""
+    Gateway: _grpc.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]
+    """The messages of gateway.proto, for users of the console and the HTTP API."""
 
 @_typing.type_check_only
 class LinksAsyncStub(LinksStub):
-    """Both services exist from metadata.version 26 on. Their payloads are in shares.proto."""
+    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ShareStates: _aio.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]  # type: ignore[assignment]
     """StateRequest and StateResponse, for a share coordinator."""
     DeadLetters: _aio.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]  # type: ignore[assignment]
     """DeadLetterBatch and an empty response, for the leader of a dead letter partition."""
+    Gateway: _aio.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]  # type: ignore[assignment]
+    """The messages of gateway.proto, for users of the console and the HTTP API."""
 
 class LinksServicer(metaclass=_abc_1.ABCMeta):
-    """Both services exist from metadata.version 26 on. Their payloads are in shares.proto."""
+    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto."""
 
     @_abc_1.abstractmethod
     def ShareStates(
@@ -66,5 +70,13 @@ class LinksServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_links_pb2.Reply], _abc.AsyncIterator[_links_pb2.Reply]]:
         """DeadLetterBatch and an empty response, for the leader of a dead letter partition."""
+
+    @_abc_1.abstractmethod
+    def Gateway(
+        self,
+        request_iterator: _MaybeAsyncIterator[_links_pb2.Call],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_links_pb2.Reply], _abc.AsyncIterator[_links_pb2.Reply]]:
+        """The messages of gateway.proto, for users of the console and the HTTP API."""
 
 def add_LinksServicer_to_server(servicer: LinksServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -80,7 +80,7 @@ class HttpApp:
 
     def _admits(self, connection: HttpConnection, site: Site) -> bool:
         """Count the connections of the site, so that they leave room for probes and scrapes."""
-        if connection.on_release is None:
+        if connection.on_release is None and site.connections_max:
             if self._site_connections >= site.connections_max:
                 return False
             self._site_connections += 1

@@ -38,7 +38,10 @@ class Site(Protocol):
 
     @property
     def connections_max(self) -> int:
-        """How many connections may use the site, besides those that the routes may have."""
+        """How many connections may use the site, besides those that the routes may have.
+
+        0: the site is closed, and refuses every request itself.
+        """
         ...
 
     def tls(self) -> ssl.SSLContext | None:

@@ -22,15 +22,21 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 HELLO_SECONDS_MAX: Final = 10.0
 CALLS_MAX: Final = 128
-"""Calls of one link that are served at once. Later ones stay unread."""
+"""Calls of one link that are served at once, by default. Later ones stay unread."""
 
 
 class LinkService:
     """One method. `serve` returns a response or raises ProtocolError, within a limited time."""
 
     def __init__(
-        self, method: str, node_id: int, cluster_id: str, serve: Callable[[bytes], Awaitable[bytes]]
+        self,
+        method: str,
+        node_id: int,
+        cluster_id: str,
+        serve: Callable[[bytes], Awaitable[bytes]],
+        calls_max: int | None = None,
     ) -> None:
+        self._calls_max = calls_max or CALLS_MAX
         self._method = method
         self._node_id = node_id
         self._cluster_id = cluster_id
@@ -59,7 +65,7 @@ class LinkService:
                 del self._streams[sender_id]
 
     async def _serve_calls(self, context: CallContext) -> None:
-        slots = asyncio.Semaphore(CALLS_MAX)
+        slots = asyncio.Semaphore(self._calls_max)
         writing = asyncio.Lock()
 
         async def respond(call: Call) -> None:

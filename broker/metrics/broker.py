@@ -8,11 +8,11 @@ from functools import partial
 from prometheus_client.core import GaugeMetricFamily
 
 from broker.broker_rooms import BrokerRooms
+from broker.groups.positions import log_bounds
 from broker.metrics.audit import audit_families
 from broker.metrics.caps import LeftOut
 from broker.metrics.coordinators import (
     group_families,
-    log_bounds,
     runtime_families,
     transaction_families,
 )

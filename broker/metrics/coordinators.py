@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
@@ -11,7 +11,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from broker.coordinator.runtime import CoordinatorRuntime
 from broker.groups.all_kinds import all_kinds
 from broker.groups.group_coordinator import GroupCoordinator
-from broker.groups.stored import CommittedOffset
+from broker.groups.positions import committed_positions, log_bounds
 from broker.metrics.caps import GROUP_TOPICS_MAX, LeftOut
 from broker.metrics.families import (
     Family,
@@ -21,13 +21,10 @@ from broker.metrics.families import (
     with_series,
 )
 from broker.replication.manager import ReplicaManager
-from broker.replication.partition_machine import Role
-from broker.replication.remote_ends import Bounds, RemoteEnds
+from broker.replication.remote_ends import RemoteEnds
 from broker.transactions.states import TransactionState
 from broker.transactions.transaction_coordinator import TransactionCoordinator
-from controller.state import TopicMetadata
 from ottla.core.clock import Clock
-from ottla.core.identifiers import NIL_UUID
 from ottla.core.lag import lag_of
 
 ENTRIES_PER_PAUSE = 100
@@ -129,26 +126,21 @@ def _lag_families(
     """A series for each group and topic, up to GROUP_TOPICS_MAX."""
     lags: list[tuple[str, int, int]] = []
     pairs = entries = 0
-    for machine in groups.runtime.machines():
-        for group_id in [*machine.offsets.group_ids]:
-            for topic, partitions in [*machine.offsets.of_group(group_id).items()]:
-                offsets = _of_this_topic(groups.topic_named(topic), partitions)
-                if not offsets:
-                    continue
-                pairs += 1
-                if pairs > GROUP_TOPICS_MAX:
-                    continue
-                lag = unknown = 0
-                for index, offset in offsets:
-                    bounds = log_bounds(replicas, remote, topic, index)
-                    if bounds is None:
-                        unknown += 1
-                    else:
-                        lag += lag_of(offset, *bounds)
-                    entries += 1
-                    if entries % ENTRIES_PER_PAUSE == 0:
-                        yield None
-                lags.append((label_text(("group", group_id), ("topic", topic)), lag, unknown))
+    for group_id, topic, offsets in committed_positions(groups):
+        pairs += 1
+        if pairs > GROUP_TOPICS_MAX:
+            continue
+        lag = unknown = 0
+        for index, offset in offsets:
+            bounds = log_bounds(replicas, remote, topic, index)
+            if bounds is None:
+                unknown += 1
+            else:
+                lag += lag_of(offset, *bounds)
+            entries += 1
+            if entries % ENTRIES_PER_PAUSE == 0:
+                yield None
+        lags.append((label_text(("group", group_id), ("topic", topic)), lag, unknown))
     remote.page_is_made()
     left_out.note("group_topics", pairs - GROUP_TOPICS_MAX)
     yield LongFamily(
@@ -166,31 +158,6 @@ def _lag_families(
         ),
         [(label, unknown) for label, _, unknown in lags],
     )
-
-
-def _of_this_topic(
-    topic: TopicMetadata | None, partitions: Mapping[int, CommittedOffset]
-) -> list[tuple[int, int]]:
-    """(partition, offset), without offsets of a deleted topic with the same name."""
-    if topic is None:
-        return []
-    return [
-        (index, committed.offset)
-        for index, committed in partitions.items()
-        if index < len(topic.partitions) and committed.topic_id in (NIL_UUID, topic.topic_id)
-    ]
-
-
-def log_bounds(
-    replicas: ReplicaManager, remote: RemoteEnds, topic: str, index: int
-) -> Bounds | None:
-    """Those of the replica here if it is in sync, else those that the leader last reported."""
-    partition = replicas.maybe_partition(topic, index)
-    if partition is None or partition.machine.role is Role.OFFLINE:
-        return remote.bounds(topic, index)
-    if not partition.is_leader and partition.machine.node_id not in partition.isr:
-        return remote.bounds(topic, index)
-    return partition.log_start_offset, partition.high_watermark
 
 
 def transaction_families(

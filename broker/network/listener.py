@@ -96,6 +96,14 @@ class Server:
         return self._accepted
 
     @property
+    def listeners(self) -> Sequence[Listener]:
+        return self._listeners
+
+    @property
+    def is_serving(self) -> bool:
+        return self._tasks is not None and not self._closing.is_set()
+
+    @property
     def connection_count(self) -> int:
         return len(self._connections)
 

@@ -3,6 +3,7 @@
 loading.py         from the node's file and environment
 check.py           what a node cannot work with, and what is dangerous; with places.py for
                    addresses, folders.py, certificates.py and tokens.py
+exposure.py        who may reach the console and the HTTP API
 live.py            the same under what was changed at run time
 """
 
@@ -28,6 +29,7 @@ from broker.settings.addresses import AddressSettings
 from broker.settings.identity import IdentitySettings
 from broker.settings.loading import with_values
 from broker.settings.process_log import ProcessLogSettings
+from broker.settings.web import WebSettings
 from broker.share_state.settings import ShareStateSettings
 from broker.shares.dead_letters.settings import DeadLetterSettings
 from broker.shares.settings import ShareSettings
@@ -64,6 +66,7 @@ class NodeSettings:
     delegation_tokens: DelegationTokenSettings
     process_log: ProcessLogSettings
     audit: AuditSettings
+    web: WebSettings
     of_listeners: Mapping[str, Mapping[str, Any]] = listener_values()
     remarks: tuple[str, ...] = ()
     """Sentences about what was given to the node and is not used; `validate` returns them."""

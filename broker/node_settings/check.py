@@ -11,6 +11,7 @@ from broker.node_settings.certificates import (
     check_client_certificate,
     check_internal_certificate,
 )
+from broker.node_settings.exposure import exposure_of
 from broker.node_settings.folders import check_folders
 from broker.node_settings.places import check_places
 from broker.node_settings.tokens import check_tokens
@@ -74,6 +75,8 @@ def validate(settings: NodeSettings) -> list[str]:
             f"http.listener on {http} is open to anyone who reaches it: names of topics and "
             "groups, and how much is written and read, can be seen there"
         )
+    if http is not None and settings.identity.is_broker:
+        warnings += exposure_of(settings).warnings
     internal = settings.addresses.advertised_internal()
     if settings.identity.is_broker and is_wildcard(internal.host):
         raise ConfigError(

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from broker.broker_rooms import BrokerRooms, compactor
 from broker.certificates import Renewed
 from broker.control.metadata_cache import MetadataCache
+from broker.gateway.gateway import Gateway
 from broker.handlers import handlers, load_later
 from broker.handlers.services import BrokerServices
 from broker.http.readiness import broker_reasons
@@ -46,6 +47,7 @@ class BrokerRole:
 
     def __init__(self, parts: NodeParts) -> None:
         self._parts = parts
+        self._gateway: Gateway | None = None
 
     @asynccontextmanager
     async def logs(self) -> AsyncIterator[LogManager]:
@@ -88,6 +90,9 @@ class BrokerRole:
         rooms.high_watermarks.add_to_server(internal.registry)
         for service in rooms.link_services:
             service.add_to_server(internal)
+        self._gateway = Gateway(rooms, tls)
+        self._gateway.add_to_server(internal)
+        undo.callback(self._gateway.close)
         undo.callback(rooms.close_share_state)
         undo.push_async_callback(rooms.channels.close)
         undo.callback(rooms.channel.close)
@@ -159,6 +164,9 @@ class BrokerRole:
             await server.close()
             return
         self._parts.start(group, server.run())
+        if self._gateway is not None:
+            self._gateway.open(server)
+            self._parts.web.open(self._gateway)
         self._parts.start(group, load_later())
         shown = ", ".join(str(listener) for listener in self._parts.settings.addresses.listeners)
         logger.info("ottla-server node %d serves %s", self._parts.settings.node_id, shown)

@@ -10,6 +10,7 @@ from broker.certificates import Renewed
 from broker.http.readiness import Readiness
 from broker.metrics.route import MetricsRoute
 from broker.node_settings import NodeSettings
+from broker.web.entrance import Entrance
 from ottla.core.clock import SystemClock
 from storage.vfs import OsVfs
 
@@ -31,6 +32,7 @@ class NodeParts:
         self.vfs = OsVfs()
         self.readiness = Readiness()
         self.metrics = MetricsRoute()
+        self.web = Entrance(settings)
         self.certificates: list[Renewed[Any]] = []
         self.on_broker: Callable[[RunningBroker], None] = lambda broker: None
         """Called once, before the broker serves clients."""

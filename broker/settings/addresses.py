@@ -2,7 +2,7 @@
 
 A node speaks on up to four ports: client listeners (Kafka's protocol), the *internal listener*
 (gRPC between nodes: control and replication), on a controller the *Raft listener* of the quorum,
-and, where one is set, the *HTTP listener* (health and metrics: nothing can be changed through it).
+and, where one is set, the *HTTP listener* (health, metrics, console and HTTP API).
 Each is loopback unless it is configured otherwise and, HTTP apart, then needs certificates or
 ``allow.plaintext=true``.
 """
@@ -54,8 +54,8 @@ class AddressSettings:
     http_listener: str | None = setting(
         "http.listener",
         None,
-        "The address that serves health and metrics over HTTP, as host:port. Without a value there "
-        "is none.",
+        "The address that serves health, metrics, the console and the HTTP API, as host:port. "
+        "Without a value there is none.",
     )
     controller_quorum_voters: tuple[str, ...] = setting(
         "controller.quorum.voters",

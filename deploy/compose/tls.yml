@@ -9,6 +9,7 @@ x-tls: &tls
     OTTLA_SSL_CA_LOCATION: /certificates/clients-ca.pem
     OTTLA_SSL_CLIENT_AUTH: required
     OTTLA_ALLOW_PLAINTEXT: "false"
+    OTTLA_HTTP_PUBLISHED_ON_LOOPBACK: "false"
 
 services:
   broker-1: *tls

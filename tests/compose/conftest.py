@@ -37,7 +37,7 @@ def engine() -> Iterator[Mapping[str, str]]:
 @pytest.fixture(scope="session")
 def stack(engine: Mapping[str, str]) -> Iterator[Stack]:
     """The stack, built from the repository as it is and started as docs/containers.md says."""
-    stack = Stack(f"ottla-test-{os.getpid()}", tuple(free_ports(4)), engine)
+    stack = Stack(f"ottla-test-{os.getpid()}", tuple(free_ports(7)), engine)
     try:
         stack.compose("build", "-q", seconds_max=BUILD_SECONDS_MAX)
         started = stack.try_docker(*START, seconds_max=180)

@@ -34,8 +34,9 @@ _READY = (
 
 
 class Stack:
-    """One project of docker-compose.yml. `ports` are where the brokers are published. `folder` is
-    where the user types: the repository, or another release of it."""
+    """One project of docker-compose.yml. `ports` are where the brokers, Prometheus and the brokers'
+    HTTP listeners are published. `folder` is where the user types: the repository, or another
+    release of it."""
 
     def __init__(
         self,
@@ -59,6 +60,7 @@ class Stack:
             "OTTLA_PORT_2": str(ports[1]),
             "OTTLA_PORT_3": str(ports[2]),
             "PROMETHEUS_PORT": str(ports[3]),
+            **{f"OTTLA_HTTP_PORT_{n}": str(port) for n, port in enumerate(ports[4:], 1)},
         }
 
     @property

@@ -12,9 +12,11 @@ import time
 from typing import Any
 
 import confluent_kafka
+import httpx2
 import pytest
 
 from tests.compose.stack import BROKERS, CONTROLLERS, ROOT, START, Stack, wait_until
+from tests.support import web
 from tests.support.ledger import SteadyProducer, account, read_all
 from tests.support.topics import create_topic
 
@@ -60,6 +62,21 @@ def test_every_service_is_healthy_and_bounded(stack: Stack) -> None:
         assert state["HostConfig"]["RestartPolicy"]["Name"] == "unless-stopped", service
         for published in state["HostConfig"]["PortBindings"].values():
             assert {port["HostIp"] for port in published} == {"127.0.0.1"}, service
+
+
+def test_every_broker_serves_the_console_and_the_http_api(healthy: Stack) -> None:
+    create_topic(healthy.outside, "by-http")
+    for number, port in enumerate(healthy.ports[4:]):
+        with httpx2.Client(
+            base_url=f"http://localhost:{port}", timeout=30, trust_env=False
+        ) as http:
+            for index in range(3):
+                place = web.ok(http.post(f"/v1/topics/by-http/records?partition={index}"))
+                assert place == {"partition": index, "offset": number}
+            web.eventually(lambda http=http: "All is well" in http.get("/console/").text)
+            assert "Partition 2, offset" in http.get("/console/topics/by-http/records").text
+            assert http.get("/console/static/console.js").is_success
+            assert http.get("/console/", headers={"host": "broker-1:9404"}).status_code == 421
 
 
 def test_prometheus_scrapes_every_node_and_evaluates_every_rule(healthy: Stack) -> None:

@@ -45,7 +45,7 @@ def released(engine: Mapping[str, str], tmp_path: Path) -> Iterator[Stack]:
         ["git", "-C", ROOT, "archive", RELEASE], check=True, capture_output=True
     )
     subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
-    stack = Stack(f"ottla-upgrade-{os.getpid()}", tuple(free_ports(4)), engine, folder=tmp_path)
+    stack = Stack(f"ottla-upgrade-{os.getpid()}", tuple(free_ports(7)), engine, folder=tmp_path)
     try:
         stack.compose("build", "-q", seconds_max=BUILD_SECONDS_MAX)
         stack.docker(*START, seconds_max=STEP_SECONDS_MAX)

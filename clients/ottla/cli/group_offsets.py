@@ -11,8 +11,8 @@ import typer
 from ottla.cli import common
 from ottla.cli.common import BootstrapOption, JsonOption
 from ottla.cli.dry_run import DryRunOption, ExecuteOption, is_executed
-from ottla.cli.group_lag import Logs, existing, logs_of
 from ottla.cli.output import print_json, print_table, say
+from ottla.client.group_lag import ResetTarget, existing, logs_of, plan_reset
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -113,10 +113,8 @@ def reset_offsets(
                 f"group {group_id} has committed no offsets; name the topics with --topic"
             )
         logs = logs_of(admin, partitions)
-        targets = _targets(
-            admin, partitions, committed, logs, to_earliest, moment_ms, shift_by, to_offset
-        )
-        plan = {p: min(max(to, logs.starts[p]), logs.ends[p]) for p, to in targets.items()}
+        to = ResetTarget(to_earliest, moment_ms, shift_by, to_offset)
+        plan = plan_reset(admin, logs, committed, to)
         if execute and plan:
             if found is not None and found.state not in _IDLE:
                 raise typer.BadParameter(
@@ -301,29 +299,6 @@ def _committed_in(
             )
         chosen.update(found)
     return sorted(chosen)
-
-
-def _targets(
-    admin: Admin,
-    partitions: list[TopicPartition],
-    committed: Mapping[TopicPartition, int],
-    logs: Logs,
-    to_earliest: bool,
-    moment_ms: int | None,
-    shift_by: int | None,
-    to_offset: int | None,
-) -> dict[TopicPartition, int]:
-    if to_earliest:
-        return dict(logs.starts)
-    if moment_ms is not None:
-        listed = admin.list_offsets(dict.fromkeys(partitions, moment_ms))
-        # There is no record from that time on, so the group continues with the next new one.
-        return {p: logs.ends[p] if one.offset is None else one.offset for p, one in listed.items()}
-    if shift_by is not None:
-        return {p: committed.get(p, logs.starts[p]) + shift_by for p in partitions}
-    if to_offset is not None:
-        return dict.fromkeys(partitions, to_offset)
-    return dict(logs.ends)
 
 
 def _moment_ms(text: str) -> int:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ottla.cli import common
 from ottla.cli.common import BootstrapOption, JsonOption
-from ottla.cli.group_lag import existing, logs_of
 from ottla.cli.group_offsets import GroupArgument, number
 from ottla.cli.output import note, print_json, print_table, say
+from ottla.client.group_lag import existing, logs_of
 from ottla.core.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from ottla.cli.common import BootstrapOption, JsonOption
+from ottla.cli.console import console as open_console
 from ottla.cli.folder import (
     DEFAULT_DATA,
     DataOption,
@@ -43,6 +44,7 @@ def register(app: typer.Typer) -> None:
     app.command(rich_help_panel=_PANEL)(status)
     app.command(rich_help_panel=_PANEL)(logs)
     app.command(rich_help_panel=_PANEL)(doctor)
+    app.command("console", rich_help_panel=_PANEL)(open_console)
     app.command("test-cluster", rich_help_panel=_PANEL)(run_test_cluster)
 
 

@@ -243,6 +243,8 @@ def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
     if cluster.plan.secure:
         out.print(f"  client settings    {cluster.directory / CLIENTS}", soft_wrap=True)
     http = [cluster.plan.http_address(node.node_id) for node in cluster.plan.nodes]
+    if (url := console_url(cluster)) is not None:
+        out.print(f"  console            {url}")
     if metrics := [f"http://{address}/metrics" for address in http if address]:
         out.print(f"  metrics            {metrics[0]}" + (" …" if metrics[1:] else ""))
     out.print("Client settings for quick failover:")
@@ -262,6 +264,14 @@ def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
         out.print(f"  {command} status  ·  {command} logs -f  ·  {command} down")
 
 
+def console_url(cluster: LocalCluster) -> str | None:
+    """The console of the first node. None: the settings close it."""
+    plan = cluster.plan
+    address = plan.http_address(plan.nodes[0].node_id)
+    is_off = str(plan.settings.get("http.console.enable")).lower() == "false"
+    return None if address is None or is_off else f"http://{address}/console/"
+
+
 def _own_command() -> str:
     """How the user can call this program: by its path if the shell does not find its name."""
     program = Path(sys.argv[0])
@@ -279,5 +289,6 @@ def up_json(cluster: LocalCluster, seconds: float) -> dict[str, Any]:
         "cluster_id": cluster.plan.cluster_id,
         "data": str(cluster.directory),
         "brokers": len(cluster.plan.nodes),
+        "console": console_url(cluster),
         "seconds": round(seconds, 3),
     }

@@ -9,7 +9,7 @@ fetched again after a commit and a restart.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
@@ -29,6 +29,7 @@ from ottla.protocol.parts import RecordsSource
 from ottla.record.batch import (
     HEADER_SIZE,
     BatchHeader,
+    Record,
     crc_matches,
     iter_records,
     read_header,
@@ -87,7 +88,7 @@ class Fetcher:
 
     `reset`: where to continue if an offset no longer exists; with None that is an error. With
     READ_COMMITTED the fetcher returns no record at or above the last stable offset, and none of an
-    aborted transaction.
+    aborted transaction. `unpack` returns the records of the batch at a position.
     """
 
     def __init__(
@@ -98,7 +99,9 @@ class Fetcher:
         isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
         fetch_bytes: int = FETCH_BYTES,
         partition_bytes: int = PARTITION_BYTES,
+        unpack: Callable[[memoryview, int, BatchHeader], Iterator[Record]] = iter_records,
     ) -> None:
+        self._unpack = unpack
         self._cluster = cluster
         self._reset = reset
         self._isolation = isolation
@@ -361,7 +364,7 @@ class Fetcher:
             is_aborted = aborted.covers(header, partial(_first_key, data, at, header))
             wanted = not header.is_control and not is_aborted
             if wanted and header.last_offset >= (partition.position or 0):
-                for record in iter_records(data, at, header):
+                for record in self._unpack(data, at, header):
                     # Brokers send whole batches, even if the requested offset is inside one.
                     if record.offset >= (partition.position or 0):
                         yield ConsumerRecord(

@@ -1,4 +1,4 @@
-"""The lag of a group: its committed offsets, compared with the logs."""
+"""The committed offsets of a group, compared with the logs: its lag, and the plan of a reset."""
 
 from __future__ import annotations
 
@@ -44,3 +44,31 @@ def existing(admin: Admin, partitions: Iterable[TopicPartition]) -> list[TopicPa
     """Leave out the partitions of deleted topics, for which a group may still have offsets."""
     counts = {one.name: len(one.partitions) for one in admin.list_topics(internal=True)}
     return [(topic, index) for topic, index in partitions if index < counts.get(topic, 0)]
+
+
+@dataclass(frozen=True, slots=True)
+class ResetTarget:
+    """Where a group continues. At most one field is set. Without any, it is the log's end."""
+
+    earliest: bool = False
+    timestamp_ms: int | None = None
+    shift_by: int | None = None
+    offset: int | None = None
+
+
+def plan_reset(
+    admin: Admin, logs: Logs, committed: Mapping[TopicPartition, int], to: ResetTarget
+) -> dict[TopicPartition, int]:
+    """The new offset of each partition of `logs`. One outside the log becomes its start or end."""
+    targets = logs.ends
+    if to.earliest:
+        targets = logs.starts
+    elif to.timestamp_ms is not None:
+        listed = admin.list_offsets(dict.fromkeys(logs.ends, to.timestamp_ms))
+        # Without a record from that time on, the group continues with the next new one.
+        targets = {p: logs.ends[p] if o.offset is None else o.offset for p, o in listed.items()}
+    elif to.shift_by is not None:
+        targets = {p: committed.get(p, start) + to.shift_by for p, start in logs.starts.items()}
+    elif to.offset is not None:
+        targets = dict.fromkeys(logs.ends, to.offset)
+    return {p: min(max(offset, logs.starts[p]), logs.ends[p]) for p, offset in targets.items()}

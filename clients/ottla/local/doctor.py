@@ -6,7 +6,7 @@ returned at every address that it advertises.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from ottla.local.reachability import DialFailure, explain_advertised, explain_given
@@ -86,11 +86,11 @@ class Diagnosis:
         return not self.findings
 
 
-def diagnose(facts: ClusterFacts) -> Diagnosis:
-    """All findings, causes before their consequences."""
+def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> Diagnosis:
+    """All findings, causes before their consequences. `pause` is called for each partition."""
     findings = [*_nodes(facts), *_addresses(facts)]
     if any(address.error is None for address in facts.addresses):
-        findings += [*_views(facts), *_partitions(facts)]
+        findings += [*_views(facts), *_partitions(facts, pause)]
     findings += _disk(facts)
     return Diagnosis(findings)
 
@@ -174,28 +174,28 @@ def _views(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _partitions(facts: ClusterFacts) -> Iterator[Finding]:
-    offline = [p for p in facts.partitions if p.leader_id is None]
+def _partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
+    offline, under_min, behind = [], [], []
+    for one in facts.partitions:
+        if one.leader_id is None:
+            offline.append(one)
+        elif len(one.isr) < _minimum(one):
+            under_min.append(one)
+        elif len(one.isr) < len(one.replicas):
+            behind.append(one)
+        pause()
     if offline:
         members = sorted({replica for p in offline for replica in (p.isr or p.replicas)})
         yield Finding(
             f"{_named(offline)} without a leader",
             f"start broker {' or '.join(map(str, members))}, which has the data",
         )
-    under_min = [
-        p for p in facts.partitions if p.leader_id is not None and len(p.isr) < _minimum(p)
-    ]
     if under_min:
         yield Finding(
             f"{_named(under_min)} with fewer in-sync replicas than min.insync.replicas, so "
             "writes with acks=all are refused",
             f"start {_missing(under_min)}",
         )
-    behind = [
-        p
-        for p in facts.partitions
-        if p.leader_id is not None and _minimum(p) <= len(p.isr) < len(p.replicas)
-    ]
     if behind:
         yield Finding(
             f"{_named(behind)} with a replica that is not in sync",

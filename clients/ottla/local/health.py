@@ -134,7 +134,7 @@ def observe(
     members = {broker.broker_id for broker in cluster.brokers if not broker.fenced}
     partitions = [partition for topic in everything for partition in topic.partitions]
     if local is None:
-        http = {b: _http_address(admin, b, addresses[b]) for b in members}
+        http = {b: http_address_of(admin, b, addresses[b]) for b in members}
     else:
         http = {node.node_id: local.plan.http_address(node.node_id) for node in local.plan.nodes}
     rows = []
@@ -182,7 +182,7 @@ def _state(
     return "up" if member else "fenced"
 
 
-def _http_address(admin: Admin, broker_id: int, address: str) -> str | None:
+def http_address_of(admin: Admin, broker_id: int, address: str) -> str | None:
     """The HTTP address of a broker, from its settings. Clients reach the broker at `address`."""
     try:
         entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)))

@@ -1,0 +1,159 @@
+"""Operations that manage groups of any type."""
+
+from __future__ import annotations
+
+from dataclasses import astuple
+from typing import Annotated, Final
+
+from msgspec import Meta, Struct
+
+from broker.web.api.models import After, Limit, Name, Request
+from broker.web.api.operation import Call, Operation, in_slices
+from broker.web.blocking import paced
+from broker.web.groups import GroupView, parse_reset
+
+
+class GroupListing(Request):
+    after: After = ""
+    limit: Limit = 1_000
+
+
+class Reset(Request):
+    """New offsets for a group without members."""
+
+    to: Annotated[
+        str,
+        Meta(
+            description="`earliest`, `latest`, an offset, a time (ISO 8601), or a shift such as "
+            "`-100` or `+5`.",
+            examples=["earliest"],
+        ),
+    ]
+    topic: Annotated[Name | None, Meta(description="The default is all topics of the group.")] = (
+        None
+    )
+    execute: Annotated[bool, Meta(description="Without it, only the plan is returned.")] = False
+
+
+class GroupSummary(Struct):
+    """A group in a list."""
+
+    group: str
+    type: Annotated[str, Meta(description="classic, consumer, share or streams")]
+    state: str
+
+
+class Groups(Struct):
+    """The groups that the user may describe, by name."""
+
+    groups: list[GroupSummary]
+    next: Annotated[str | None, Meta(description="For `after`. Null: the list is complete.")]
+
+
+class Member(Struct):
+    """A member of a group."""
+
+    member: str
+    client_id: str
+    host: str
+
+
+class GroupOffset(Struct, gc=False):
+    """A partition of a group. `offset` is the committed one, or the start of a share group."""
+
+    topic: str
+    partition: int
+    offset: int | None
+    end_offset: int | None
+    lag: int | None
+    members: tuple[str, ...]
+
+
+class Group(GroupSummary):
+    """A group with its members and its progress."""
+
+    members: list[Member]
+    offsets: list[GroupOffset]
+
+
+class ResetOffset(Struct, gc=False):
+    """A partition in the plan of a reset."""
+
+    topic: str
+    partition: int
+    offset: int | None
+    new_offset: int
+    new_lag: int
+
+
+class ResetPlan(Struct):
+    """What a reset changes."""
+
+    executed: bool
+    offsets: list[ResetOffset]
+
+
+def list_groups(call: Call[GroupListing, None]) -> Groups:
+    query = call.query
+    later = [one for one in paced(call.visit.admin.list_groups()) if one.group_id > query.after]
+    shown = [GroupSummary(g.group_id, g.type.lower(), g.state) for g in later[: query.limit]]
+    return Groups(shown, shown[-1].group if len(later) > query.limit else None)
+
+
+def describe(call: Call[None, None]) -> Group:
+    view = GroupView(call.visit, call.path["group"])
+    group = view.group
+    return Group(
+        group.group_id,
+        group.type,
+        group.state,
+        [Member(m.member_id, m.client_id, m.client_host.lstrip("/")) for m in group.members],
+        [GroupOffset(*astuple(row)) for row in paced(view.progress(view.partitions()))],
+    )
+
+
+def delete(call: Call[None, None]) -> None:
+    call.visit.admin.delete_groups([call.path["group"]])
+
+
+def reset(call: Call[None, Reset]) -> ResetPlan:
+    to = parse_reset(call.body.to)
+    view = GroupView(call.visit, call.path["group"])
+    plan = view.plan_reset(call.body.topic, to)
+    if call.body.execute:
+        view.set_offsets({(step.topic, step.partition): step.new_offset for step in plan})
+    return ResetPlan(call.body.execute, [ResetOffset(*astuple(step)) for step in paced(plan)])
+
+
+_ONE: Final = "/v1/groups/{group}"
+OPERATIONS: Final = (
+    Operation(
+        "listGroups",
+        "GET",
+        "/v1/groups",
+        "List groups",
+        in_slices(list_groups),
+        query=GroupListing,
+        response=Groups,
+    ),
+    Operation(
+        "describeGroup", "GET", _ONE, "Describe a group", in_slices(describe), response=Group
+    ),
+    Operation(
+        "deleteGroup",
+        "DELETE",
+        _ONE,
+        "Delete a group without members",
+        in_slices(delete),
+        status=204,
+    ),
+    Operation(
+        "resetGroup",
+        "POST",
+        _ONE + "/reset",
+        "Plan or execute a reset of a group's offsets",
+        in_slices(reset),
+        body=Reset,
+        response=ResetPlan,
+    ),
+)

@@ -1,0 +1,150 @@
+"""A member of a consumer group (KIP-848) whose requests may reach any broker.
+
+No broker keeps anything for it. Each request asks the coordinator for the member's epoch and
+partitions. The member learns of a rebalance only when it polls, and a poll means that it has
+finished with its earlier records. Its partitions therefore stay its own until it polls again, or
+until its session expires.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from broker.web.problems import Problem
+from broker.web.visit import Visit
+from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.leaders import TopicPartition, indexes_by_topic
+from ottla.core.errors import ErrorCode
+from ottla.core.identifiers import Uuid
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.consumer_group_describe_request import ConsumerGroupDescribeRequest
+from ottla.protocol.messages.consumer_group_describe_response import (
+    ConsumerGroupDescribeResponse,
+    Member,
+)
+from ottla.protocol.messages.consumer_group_heartbeat_request import (
+    ConsumerGroupHeartbeatRequest,
+    TopicPartitions,
+)
+from ottla.protocol.messages.consumer_group_heartbeat_response import ConsumerGroupHeartbeatResponse
+from ottla.protocol.messages.offset_commit_request import (
+    OffsetCommitRequest,
+    OffsetCommitRequestPartition,
+    OffsetCommitRequestTopic,
+)
+from ottla.protocol.messages.offset_commit_response import OffsetCommitResponse
+
+REBALANCE_TIMEOUT_MS: Final = 60_000
+_JOIN_EPOCH: Final = 0
+_LEAVE_EPOCH: Final = -1
+_HEARTBEATS_MAX: Final = 4
+"""One to learn of a change, one to give partitions up, one to receive others."""
+_REPLACED: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH)
+
+
+class Membership:
+    """See the module. Only a function that `blocking.run` has called may use it."""
+
+    def __init__(self, visit: Visit, group_id: str, member_id: str) -> None:
+        self._visit = visit
+        self._member_id = member_id
+        self._link = GroupCoordinatorLink(visit.cluster, group_id)
+
+    def assigned(self, topic: str) -> list[int]:
+        """Join or renew the session, and return the member's partitions of `topic`."""
+        topic_id = self._visit.topic(topic).topic_id
+        owned = self._visit.cluster.retry(
+            f"joining {self._link.subject}", lambda: self._join(topic)
+        )
+        return sorted(owned.get(topic_id, ()))
+
+    def commit(self, offsets: Mapping[TopicPartition, int]) -> None:
+        """Problem 409: the member does not own all these partitions."""
+        subject = f"committing for {self._link.subject}"
+        self._visit.cluster.retry(subject, lambda: self._commit(offsets))
+
+    def leave(self) -> None:
+        """Problem 404: there is no such member."""
+
+        def attempt() -> None:
+            if self._describe() is None:
+                raise Problem(404, f"{self._link.subject} has no member '{self._member_id}'")
+            request = ConsumerGroupHeartbeatRequest(
+                self._link.group_id, self._member_id, _LEAVE_EPOCH
+            )
+            response = self._heartbeat(request)
+            self._link.check(response.error_code, message=response.error_message)
+
+        self._visit.cluster.retry(f"leaving {self._link.subject}", attempt)
+
+    def _join(self, topic: str) -> dict[Uuid, list[int]]:
+        known = self._describe()
+        member_epoch = _JOIN_EPOCH if known is None else known.member_epoch
+        assignment = [] if known is None else known.assignment.topic_partitions
+        owned = {one.topic_id: sorted(one.partitions) for one in assignment}
+        for _ in range(_HEARTBEATS_MAX):
+            response = self._heartbeat(
+                ConsumerGroupHeartbeatRequest(
+                    self._link.group_id,
+                    self._member_id,
+                    member_epoch,
+                    rebalance_timeout_ms=REBALANCE_TIMEOUT_MS,
+                    subscribed_topic_names=[topic],
+                    topic_partitions=[TopicPartitions(*one) for one in owned.items()],
+                )
+            )
+            if response.error_code in _REPLACED:
+                member_epoch, owned = _JOIN_EPOCH, {}
+                continue
+            if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND:
+                raise Problem(409, f"{self._link.subject}: {response.error_message}")
+            self._link.check(response.error_code, message=response.error_message)
+            before, member_epoch = owned, response.member_epoch
+            if response.assignment is not None:
+                assigned = response.assignment.topic_partitions
+                owned = {one.topic_id: sorted(one.partitions) for one in assigned}
+            if owned == before:
+                break
+        return owned
+
+    def _commit(self, offsets: Mapping[TopicPartition, int]) -> None:
+        known = self._describe()
+        assignment = [] if known is None else known.assignment.topic_partitions
+        owned = {(one.topic_name, index) for one in assignment for index in one.partitions}
+        if known is None or not owned >= offsets.keys():
+            raise Problem(
+                409,
+                f"member '{self._member_id}' does not own these partitions, or its session has "
+                "expired; nothing is committed, so poll again",
+            )
+        topics = [
+            OffsetCommitRequestTopic(
+                name=name,
+                partitions=[OffsetCommitRequestPartition(i, offsets[name, i]) for i in indexes],
+            )
+            for name, indexes in indexes_by_topic(offsets).items()
+        ]
+        request = OffsetCommitRequest(
+            group_id=self._link.group_id,
+            generation_id_or_member_epoch=known.member_epoch,
+            member_id=self._member_id,
+            topics=topics,
+        )
+        response = self._link.ask(ApiKey.OFFSET_COMMIT, request, OffsetCommitResponse)
+        for topic in response.topics:
+            for partition in topic.partitions:
+                self._link.check(partition.error_code)
+
+    def _describe(self) -> Member | None:
+        request = ConsumerGroupDescribeRequest([self._link.group_id])
+        key = ApiKey.CONSUMER_GROUP_DESCRIBE
+        (group,) = self._link.ask(key, request, ConsumerGroupDescribeResponse).groups
+        if group.error_code == ErrorCode.GROUP_ID_NOT_FOUND:
+            return None
+        self._link.check(group.error_code, message=group.error_message)
+        return next((one for one in group.members if one.member_id == self._member_id), None)
+
+    def _heartbeat(self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse:
+        key = ApiKey.CONSUMER_GROUP_HEARTBEAT
+        return self._link.ask(key, request, ConsumerGroupHeartbeatResponse)

@@ -1,0 +1,178 @@
+"""Operations that read a topic as a group. A poll begins at the committed offsets, so only a commit
+makes progress, and a script that fails receives its records again."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Annotated, Final, Literal
+
+from msgspec import Meta, Struct, field
+
+from broker.security.access import Operation as Right
+from broker.security.access import ResourceType
+from broker.web.api.consuming import PARTITIONS_MAX, Partitions
+from broker.web.api.membership import Membership
+from broker.web.api.models import (
+    Format,
+    Index,
+    Isolation,
+    Limit,
+    Name,
+    Offset,
+    Record,
+    Request,
+    Wait,
+)
+from broker.web.api.operation import Call, Operation, in_slices
+from broker.web.api.record_json import shown
+from broker.web.blocking import paced, wait
+from broker.web.problems import Problem
+from broker.web.records.reading import Reader
+from broker.web.records.starts import Start, parse_partitions
+from broker.web.visit import Visit
+from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.groups import read_committed_offsets
+from ottla.client.model import ISOLATION_LEVELS
+
+_UNASSIGNED_SECONDS: Final = 1.0
+"""The longest wait of a member without partitions, so that it soon asks again."""
+
+MemberName = Annotated[
+    Name | None,
+    Meta(
+        description="A name for this worker. Members share the partitions. Without it, the group "
+        "must have no members."
+    ),
+]
+
+
+class Poll(Request):
+    """What to read."""
+
+    topic: Annotated[Name, Meta(examples=["orders"])]
+    member: MemberName = None
+    partition: Partitions = ""
+    start: Annotated[
+        Literal["earliest", "latest"],
+        Meta(description="Where a partition without a committed offset begins."),
+    ] = field(name="from", default="earliest")
+    limit: Limit = 100
+    wait: Wait = 0
+    format: Format = "text"
+    isolation: Isolation = "read_committed"
+
+
+class Position(Request):
+    """The offset of the next record to read in a partition."""
+
+    topic: Name
+    partition: Index
+    offset: Offset
+
+
+class Commit(Request):
+    """Offsets to commit."""
+
+    offsets: Annotated[list[Position], Meta(max_length=1_000)]
+    member: MemberName = None
+
+
+class Polled(Struct):
+    """Records, and the body of the commit that marks them as done."""
+
+    records: list[Record]
+    commit: Commit
+
+
+def poll(call: Call[None, Poll]) -> Polled:
+    visit, wanted, group_id = call.visit, call.body, call.path["group"]
+    visit.require(Right.READ, ResourceType.GROUP, group_id)
+    reader = Reader(visit, wanted.topic, ISOLATION_LEVELS[wanted.isolation])
+    indexes = _partitions(visit, group_id, wanted, len(reader.partitions))
+    if not indexes:
+        wait(asyncio.sleep(min(wanted.wait, _UNASSIGNED_SECONDS)))
+        return Polled([], Commit([], wanted.member))
+    committed = _committed(visit, group_id, wanted, indexes)
+    ranges = reader.ranges(indexes)
+    ends = {index: offsets.stop for index, offsets in ranges.items()}
+    starts = {**(ends if wanted.start == "latest" else {}), **committed}
+    reader.assign(reader.positions(Start(cursor=starts), ranges))
+    records = reader.take(wanted.limit, ends, round(wanted.wait * 1000))
+    offsets = [
+        Position(wanted.topic, index, offset)
+        for index, offset in sorted(reader.cursor().items())
+        if offset != committed.get(index)
+    ]
+    found = [shown(one, wanted.format) for one in paced(records)]
+    return Polled(found, Commit(offsets, wanted.member))
+
+
+def commit(call: Call[None, Commit]) -> None:
+    visit, group_id = call.visit, call.path["group"]
+    visit.require(Right.READ, ResourceType.GROUP, group_id)
+    offsets = {(one.topic, one.partition): one.offset for one in call.body.offsets}
+    for key in paced(offsets):
+        visit.check_partition(*key)
+    if offsets and call.body.member is not None:
+        Membership(visit, group_id, call.body.member).commit(offsets)
+    elif offsets:
+        visit.admin.set_offsets(group_id, offsets)
+
+
+def leave(call: Call[None, None]) -> None:
+    Membership(call.visit, call.path["group"], call.path["member"]).leave()
+
+
+def _partitions(visit: Visit, group_id: str, wanted: Poll, count: int) -> list[int]:
+    if wanted.member is None:
+        return parse_partitions(wanted.partition, wanted.topic, count, PARTITIONS_MAX)
+    if wanted.partition:
+        raise Problem(422, "the group chooses the partitions of a member; leave out 'partition'")
+    indexes = Membership(visit, group_id, wanted.member).assigned(wanted.topic)
+    if len(indexes) > PARTITIONS_MAX:
+        raise Problem(422, f"a member reads at most {PARTITIONS_MAX} partitions; add members")
+    return indexes
+
+
+def _committed(visit: Visit, group_id: str, wanted: Poll, indexes: list[int]) -> dict[int, int]:
+    link = GroupCoordinatorLink(visit.cluster, group_id)
+    keys = [(wanted.topic, index) for index in indexes]
+    is_stable = wanted.isolation == "read_committed"
+    found = visit.cluster.retry(
+        f"reading the offsets of {link.subject}",
+        lambda: read_committed_offsets(link, keys, require_stable=is_stable),
+    )
+    return {index: offset for (_, index), offset in found.items()}
+
+
+OPERATIONS: Final = (
+    Operation(
+        "pollGroup",
+        "POST",
+        "/v1/groups/{group}/poll",
+        "Read the records after a group's committed offsets",
+        in_slices(poll),
+        "Until their offsets are committed, each poll returns the same records. A member has to "
+        "poll within group.consumer.session.timeout.ms, 45 seconds by default.",
+        body=Poll,
+        response=Polled,
+        reads_records=True,
+    ),
+    Operation(
+        "commitOffsets",
+        "POST",
+        "/v1/groups/{group}/commit",
+        "Commit offsets",
+        in_slices(commit),
+        body=Commit,
+        status=204,
+    ),
+    Operation(
+        "leaveGroup",
+        "DELETE",
+        "/v1/groups/{group}/members/{member}",
+        "Leave a group, so that other members get the partitions at once",
+        in_slices(leave),
+        status=204,
+    ),
+)

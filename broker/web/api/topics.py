@@ -1,0 +1,183 @@
+"""Operations that manage topics."""
+
+from __future__ import annotations
+
+import heapq
+from typing import Annotated, Final
+
+from msgspec import Meta, Struct, field
+
+from broker.web import topics
+from broker.web.api.models import INT32_MAX, After, Limit, Name, Request
+from broker.web.api.operation import Call, Operation, in_slices
+from broker.web.blocking import paced
+from broker.web.logs import log_facts
+from broker.web.visit import Visit
+from controller.state import TopicMetadata
+
+SETTINGS_MAX: Final = 100
+
+Count = Annotated[int, Meta(ge=1, le=INT32_MAX)]
+Value = Annotated[str, Meta(max_length=30_000)]
+
+
+class Listing(Request):
+    after: After = ""
+    limit: Limit = 1_000
+
+
+class NewTopic(Request):
+    """A topic to create. What is left out has the cluster's default."""
+
+    name: Annotated[Name, Meta(examples=["orders"])]
+    partitions: Count | None = None
+    replication_factor: Annotated[int, Meta(ge=1, le=32_767)] | None = None
+    settings: Annotated[dict[Name, Value], Meta(max_length=SETTINGS_MAX)] = field(
+        default_factory=dict
+    )
+
+
+class TopicChange(Request):
+    """Settings change first, then partitions are added. A null restores a setting's default."""
+
+    partitions: Annotated[Count | None, Meta(description="The new total.")] = None
+    settings: Annotated[dict[Name, Value | None], Meta(max_length=SETTINGS_MAX)] = field(
+        default_factory=dict
+    )
+
+
+class TopicSummary(Struct):
+    """A topic in a list."""
+
+    name: str
+    partitions: int
+    replication_factor: int
+    internal: bool
+
+
+class Topics(Struct):
+    """The topics that the user may describe, by name."""
+
+    topics: list[TopicSummary]
+    next: Annotated[str | None, Meta(description="For `after`. Null: the list is complete.")]
+
+
+class Partition(Struct, gc=False):
+    """A partition. Its offsets are null while no leader responds. The end is exclusive."""
+
+    partition: int
+    leader: int | None
+    replicas: tuple[int, ...]
+    isr: tuple[int, ...]
+    start_offset: int | None
+    end_offset: int | None
+
+
+class Topic(Struct):
+    """A topic."""
+
+    name: str
+    internal: bool
+    partitions: list[Partition]
+    settings: Annotated[
+        dict[str, str | None] | None,
+        Meta(description="Those that the topic sets itself. Null: the user may not see them."),
+    ]
+
+
+def list_topics(call: Call[Listing, None]) -> Topics:
+    query = call.query
+    later = (one for one in paced(call.visit.topics()) if one.name > query.after)
+    found = heapq.nsmallest(query.limit + 1, later, key=lambda one: one.name)
+    shown = [_summary(one) for one in paced(found[: query.limit])]
+    return Topics(shown, shown[-1].name if len(found) > query.limit else None)
+
+
+def create(call: Call[None, NewTopic]) -> TopicSummary:
+    new = call.body
+    topics.create_topic(call.visit, new.name, new.partitions, new.replication_factor, new.settings)
+    return _summary(call.visit.topic(new.name))
+
+
+def describe(call: Call[None, None]) -> Topic:
+    return _described(call.visit, call.path["topic"])
+
+
+def change(call: Call[None, TopicChange]) -> Topic:
+    name = call.path["topic"]
+    if call.body.settings:
+        topics.change_settings(call.visit, name, call.body.settings)
+    if call.body.partitions is not None:
+        topics.add_partitions(call.visit, name, call.body.partitions)
+    return _described(call.visit, name)
+
+
+def delete(call: Call[None, None]) -> None:
+    topics.delete_topic(call.visit, call.path["topic"])
+
+
+def _summary(topic: TopicMetadata) -> TopicSummary:
+    replicas = len(topic.partitions[0].target_replicas) if topic.partitions else 0
+    return TopicSummary(topic.name, len(topic.partitions), replicas, topic.internal)
+
+
+def _described(visit: Visit, name: str) -> Topic:
+    topic = visit.topic(name)
+    facts = log_facts(visit, {name: range(len(topic.partitions))})
+    partitions = [
+        Partition(
+            one.index,
+            one.leader_id,
+            one.replicas,
+            one.isr,
+            *(facts.bounds_of(name, one.index) or (None, None)),
+        )
+        for one in paced(topic.partitions)
+    ]
+    entries = topics.settings_of(visit, name)
+    own = None if entries is None else {e.name: e.value for e in entries if e.source == "topic"}
+    return Topic(name, topic.internal, partitions, own)
+
+
+_ONE: Final = "/v1/topics/{topic}"
+OPERATIONS: Final = (
+    Operation(
+        "listTopics",
+        "GET",
+        "/v1/topics",
+        "List topics",
+        in_slices(list_topics),
+        query=Listing,
+        response=Topics,
+    ),
+    Operation(
+        "createTopic",
+        "POST",
+        "/v1/topics",
+        "Create a topic",
+        in_slices(create),
+        body=NewTopic,
+        response=TopicSummary,
+        status=201,
+    ),
+    Operation(
+        "describeTopic", "GET", _ONE, "Describe a topic", in_slices(describe), response=Topic
+    ),
+    Operation(
+        "changeTopic",
+        "PATCH",
+        _ONE,
+        "Change settings, or add partitions",
+        in_slices(change),
+        body=TopicChange,
+        response=Topic,
+    ),
+    Operation(
+        "deleteTopic",
+        "DELETE",
+        _ONE,
+        "Delete a topic with its records",
+        in_slices(delete),
+        status=204,
+    ),
+)

@@ -1,0 +1,103 @@
+"""Dead letter topics, their letters, and a retry that shows its plan first, as `ottla dlt` does."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from broker.security.access import Operation, ResourceType
+from broker.web.blocking import paced
+from broker.web.clients import THIS_BROKER
+from broker.web.console.listing import Listing
+from broker.web.console.page import Ask, Page, View
+from broker.web.problems import EXPECTED, problem_of
+from ottla.dead_letters.failure import read_failure
+from ottla.dead_letters.names import retry_group, source_topic
+from ottla.dead_letters.reader import starting_at
+from ottla.dead_letters.retry import Report, Selection, retry
+
+TOPICS_PER_PAGE: Final = 20
+COUNTED_MAX: Final = 100
+RETRIED_MAX: Final = 1_000
+"""Letters in one retry."""
+
+
+def show_all(ask: Ask) -> View:
+    visit = ask.visit
+    names = [
+        one.name
+        for one in paced(visit.topics())
+        if source_topic(one.name) and visit.may(Operation.READ, ResourceType.TOPIC, one.name)
+    ]
+    page = ask.slice_of(sorted(names), TOPICS_PER_PAGE)
+    rows = []
+    for name in page.rows:
+        listing = Listing(ask, name)
+        # Letters are counted by reading, because transaction markers have offsets too.
+        found = listing.search(_waiting(ask, listing), True, COUNTED_MAX)
+        latest = found.records[0] if found.records else None
+        rows.append(
+            {
+                "topic": name,
+                "waiting": len(found.records),
+                "has_more": found.cursor is not None or listing.is_partial or listing.offline,
+                "timestamp": None if latest is None else latest.timestamp,
+                "failure": None if latest is None else read_failure(latest.headers),
+            }
+        )
+    return View("dead_letters.html", {"page": page, "rows": rows})
+
+
+def show_one(ask: Ask) -> View:
+    name = ask.path["topic"]
+    listing = Listing(ask, name)
+    found, onward = listing.page(listing.ranges() if "all" in ask.query else _waiting(ask, listing))
+    group = retry_group(name)
+    values = {
+        "name": name,
+        "letters": [(listing.row(one), read_failure(one.headers)) for one in paced(found.records)],
+        "onward_url": ask.link(**onward) if found.cursor else None,
+        "may_retry": ask.visit.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, group)
+        and ask.visit.may(Operation.READ, ResourceType.GROUP, group),
+    }
+    return View("letters.html", values)
+
+
+def show_plan(ask: Ask) -> View:
+    return _retry(ask, execute=False)
+
+
+def execute(ask: Ask) -> View:
+    return _retry(ask, execute=True)
+
+
+def _retry(ask: Ask, *, execute: bool) -> View:
+    name = ask.visit.topic(ask.path["topic"]).name
+    selection = Selection(
+        name,
+        letters_max=RETRIED_MAX,
+        allowed_topics=ask.query.get("allow", "").replace(",", " ").split(),
+        skip_unsendable="skip" in ask.query,
+        include_old="old" in ask.query,
+    )
+    report = Report()
+    values: dict[str, Any] = {"name": name, "report": report, "is_executed": execute}
+    try:
+        retry(THIS_BROKER, ask.visit.options, selection, report, execute=execute)
+    except EXPECTED as error:  # the report has what was committed before
+        values["problem"] = problem_of(error)
+    return View("retry.html", {**values, "letters_max": RETRIED_MAX})
+
+
+def _waiting(ask: Ask, listing: Listing) -> dict[int, range]:
+    """The offsets that are not retried. A user who may not see that gets all of them."""
+    name, retried = listing.reader.topic, {}
+    if ask.visit.may_see(ResourceType.GROUP, retry_group(name)):
+        retried = ask.visit.admin.committed_offsets(retry_group(name))
+    return {i: starting_at(one, retried.get((name, i), 0)) for i, one in listing.ranges().items()}
+
+
+PAGES: Final = (
+    Page("/dead-letters", "dead-letters", show_all),
+    Page("/dead-letters/{topic}", "dead-letters", show_one),
+    Page("/dead-letters/{topic}/retry", "dead-letters", show_plan, {"retry": execute}),
+)

@@ -1,0 +1,109 @@
+"""The recent past of the cluster, from the pulses of all brokers.
+
+A broker asks for pulses only while somebody looks at its console, and for WATCH_SECONDS after that.
+Prometheus is the place for a longer history.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections import deque
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from broker.gateway.gateway import Gateway
+from broker.gateway.pacing import Budget
+from broker.generated.gateway_pb2 import Pulse
+from broker.web import blocking
+from broker.web.console.samples import Sample, sample_between
+from broker.web.logs import ask_all
+
+logger = logging.getLogger(__name__)
+
+PERIOD_SECONDS: Final = 2.0
+KEPT_SECONDS: Final = 300.0
+WATCH_SECONDS: Final = 60.0
+FIRST_WAIT_SECONDS: Final = 0.6
+"""How long a page waits for the first pulses. Without them it shows the rest."""
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """The pulses of one round. `silent` brokers are not fenced, and did not respond."""
+
+    taken_seconds: float
+    pulses: Mapping[int, Pulse]
+    silent: tuple[int, ...]
+    lags: Mapping[str, Mapping[str, int]]
+    """By group and topic."""
+    incomplete: frozenset[str]
+    """Groups whose lag leaves out some partitions."""
+
+
+class History:
+    """See the module."""
+
+    def __init__(self, gateway: Gateway, budget: Budget) -> None:
+        self._gateway = gateway
+        self._budget = budget
+        self._wanted_seconds = 0.0
+        self._is_wanted = asyncio.Event()
+        self._has_snapshot = asyncio.Event()
+        self._latest: Snapshot | None = None
+        self.samples: deque[Sample] = deque(maxlen=int(KEPT_SECONDS / PERIOD_SECONDS))
+
+    async def latest(self) -> Snapshot | None:
+        self._wanted_seconds = time.monotonic()
+        self._is_wanted.set()
+        if self._latest is None:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(FIRST_WAIT_SECONDS):
+                    await self._has_snapshot.wait()
+        return self._latest
+
+    async def run(self) -> None:
+        while True:
+            await self._is_wanted.wait()
+            while time.monotonic() - self._wanted_seconds < WATCH_SECONDS:
+                try:
+                    await self._take()
+                except Exception:  # the console must not end the broker
+                    logger.exception("the console cannot collect the pulses of the brokers")
+                await asyncio.sleep(PERIOD_SECONDS if self.samples else PERIOD_SECONDS / 4)
+            self._is_wanted.clear()
+            self._has_snapshot.clear()
+            self._latest = None
+            self.samples.clear()
+
+    async def _take(self) -> None:
+        brokers = self._gateway.rooms.services.metadata.state.brokers
+        asked = sorted(one.broker_id for one in brokers.values() if not one.fenced)
+        taken_seconds = time.monotonic()
+        pulses = await ask_all(asked, self._gateway.pulse)
+        summing = partial(_snapshot, taken_seconds, pulses, asked)
+        earlier, now = self._latest, await blocking.run(summing, self._budget)
+        if earlier is not None:
+            lag = sum(sum(topics.values()) for topics in now.lags.values())
+            seconds = now.taken_seconds - earlier.taken_seconds
+            self.samples.append(sample_between(earlier.pulses, pulses, seconds, taken_seconds, lag))
+        self._latest = now
+        self._has_snapshot.set()
+
+
+def _snapshot(taken_seconds: float, pulses: Mapping[int, Pulse], asked: list[int]) -> Snapshot:
+    lags: dict[str, dict[str, int]] = {}
+    incomplete = set()
+    for pulse in pulses.values():
+        for one in blocking.paced(pulse.lags):
+            # The partitions of a share group have several coordinators.
+            topics = lags.setdefault(one.group_id, {})
+            topics[one.topic] = topics.get(one.topic, 0) + one.lag
+            if one.unknown_partitions or pulse.has_more_lags:
+                incomplete.add(one.group_id)
+    silent = tuple(broker_id for broker_id in asked if broker_id not in pulses)
+    return Snapshot(taken_seconds, pulses, silent, lags, frozenset(incomplete))

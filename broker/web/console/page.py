@@ -1,0 +1,127 @@
+"""How a page of the console is declared, what it receives, and what it returns.
+
+Its functions run in `blocking.run`, within the console's share of the event loop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from urllib.parse import urlencode
+
+from broker.web.entrance import CONSOLE
+from broker.web.problems import Problem
+
+if TYPE_CHECKING:
+    from broker.node_settings import NodeSettings
+    from broker.web.console.history import History
+    from broker.web.records.schemas import Schemas
+    from broker.web.records.writing import Writer
+    from broker.web.visit import Visit
+
+T = TypeVar("T")
+
+ROWS_PER_PAGE: Final = 100
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """What all pages of a broker use."""
+
+    settings: NodeSettings
+    history: History
+    schemas: Schemas
+    writer: Writer
+
+
+@dataclass(frozen=True, slots=True)
+class Slice(Generic[T]):
+    """One page of a list. `first` counts from 1."""
+
+    rows: Sequence[T]
+    first: int
+    total: int
+    earlier_url: str | None
+    later_url: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Ask:
+    """A request for a page. `form` is empty unless the user has sent one."""
+
+    visit: Visit
+    shared: Shared
+    url: str
+    """The path, without the query."""
+    path: Mapping[str, str]
+    query: Mapping[str, str]
+    form: Mapping[str, str]
+
+    def link(self, **changes: object) -> str:
+        """This page with other values in its query. None removes one."""
+        return link(self.url.removeprefix(CONSOLE), **{**self.query, "done": None, **changes})
+
+    def slice_of(self, rows: Sequence[T], size: int = ROWS_PER_PAGE) -> Slice[T]:
+        """The rows of the page that the query names."""
+        last = max(1, -(-len(rows) // size))
+        page = min(max(number(self.query.get("page", ""), "the page") or 1, 1), last)
+        start = (page - 1) * size
+        return Slice(
+            rows[start : start + size],
+            start + 1,
+            len(rows),
+            self.link(page=page - 1) if page > 1 else None,
+            self.link(page=page + 1) if page < last else None,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """A template with its values."""
+
+    template: str
+    values: Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Redirect:
+    url: str
+
+
+@dataclass(frozen=True, slots=True)
+class Download:
+    data: bytes
+    file_name: str
+
+
+Result = View | Redirect | Download
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """`actions` serve the forms of the page, by the value of their field `action`.
+
+    If an action fails, the page is shown with the error and the user's input.
+    """
+
+    path: str
+    section: str
+    show: Callable[[Ask], Result]
+    actions: Mapping[str, Callable[[Ask], Result]] = field(default_factory=dict)
+
+
+def link(path: str, /, **query: object) -> str:
+    """The URL of a page. Empty values are left out."""
+    given = {name: value for name, value in query.items() if value not in (None, "")}
+    return CONSOLE + path + ("?" + urlencode(given) if given else "")
+
+
+def number(text: str, what: str) -> int | None:
+    """Parse a whole number that fits 31 bits. None if the text is empty."""
+    text = text.strip()
+    if not text:
+        return None
+    if not (text.isascii() and text.isdigit() and len(text) <= 9):
+        raise Problem(422, f"{what} has to be a whole number below a billion, not '{text}'")
+    return int(text)

@@ -1,0 +1,121 @@
+"""The list of topics, and the partitions and settings of one."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from broker.security.access import Operation, ResourceType
+from broker.web import topics
+from broker.web.blocking import paced
+from broker.web.console.page import Ask, Page, Redirect, View, link, number
+from broker.web.logs import log_facts
+from broker.web.problems import Problem
+from controller.state import TopicMetadata
+
+_TOPIC: Final = ResourceType.TOPIC
+
+
+def show_all(ask: Ask) -> View:
+    visit, wanted = ask.visit, ask.query.get("q", "").strip().lower()
+    found = {
+        one.name: one
+        for one in paced(visit.topics())
+        if wanted in one.name.lower() and (not one.internal or "internal" in ask.query)
+    }
+    page = ask.slice_of(sorted(found))
+    whole = {name: range(len(found[name].partitions)) for name in page.rows}
+    facts = log_facts(visit, whole, details=False)
+    sees_sizes = visit.may_see(ResourceType.CLUSTER)
+    rows = [
+        {
+            "topic": found[name],
+            "records": facts.records.get(name),
+            "size": facts.leader_bytes.get(name) if sees_sizes else None,
+            **_health(found[name]),
+        }
+        for name in page.rows
+    ]
+    may_create = visit.may(Operation.CREATE, ResourceType.CLUSTER) or (
+        visit.services.authorizer.allows_any(visit.session, Operation.CREATE, _TOPIC)
+    )
+    return View("topics.html", {"page": page, "rows": rows, "may_create": may_create})
+
+
+def create(ask: Ask) -> Redirect:
+    name = ask.form.get("name", "").strip()
+    partitions = number(ask.form.get("partitions", ""), "the number of partitions")
+    replicas = number(ask.form.get("replicas", ""), "the replication factor")
+    if partitions == 0 or (replicas is not None and not 0 < replicas < 2**15):
+        raise Problem(
+            422, "a topic needs at least one partition, and one replica per broker at most"
+        )
+    topics.create_topic(ask.visit, name, partitions, replicas, {})
+    return Redirect(link(f"/topics/{name}", done="created"))
+
+
+def show_one(ask: Ask) -> View:
+    visit = ask.visit
+    topic = visit.topic(ask.path["topic"])
+    page = ask.slice_of(topic.partitions)
+    facts = log_facts(visit, {topic.name: range(page.first - 1, page.first - 1 + len(page.rows))})
+    sizes = facts.sizes if visit.may_see(ResourceType.CLUSTER) else {}
+    rows = [
+        {
+            "partition": one,
+            "bounds": facts.bounds_of(topic.name, one.index) or (None, None),
+            "size": sizes.get(one.leader_id, {}).get((topic.name, one.index))
+            if one.leader_id is not None
+            else None,
+        }
+        for one in paced(page.rows)
+    ]
+    may_alter = visit.may(Operation.ALTER, _TOPIC, topic.name) and not topic.internal
+    may_delete = visit.may(Operation.DELETE, _TOPIC, topic.name) and not topic.internal
+    values = {"page": page, "rows": rows, "may_alter": may_alter, "may_delete": may_delete}
+    return View("topic.html", {"topic": topic, **values})
+
+
+def add_partitions(ask: Ask) -> Redirect:
+    total = number(ask.form.get("partitions", ""), "the number of partitions")
+    topics.add_partitions(ask.visit, ask.path["topic"], total or 0)
+    return Redirect(ask.link(done="changed"))
+
+
+def delete(ask: Ask) -> Redirect:
+    name = ask.path["topic"]
+    if ask.form.get("confirm", "").strip() != name:
+        raise Problem(422, f"to delete the topic with all its records, type its name: {name}")
+    topics.delete_topic(ask.visit, name)
+    return Redirect(link("/topics", done="deleted"))
+
+
+def show_settings(ask: Ask) -> View:
+    visit = ask.visit
+    topic = visit.topic(ask.path["topic"])
+    visit.require(Operation.DESCRIBE_CONFIGS, _TOPIC, topic.name)
+    entries = sorted(topics.settings_of(visit, topic.name) or (), key=lambda one: one.is_default)
+    may_change = visit.may(Operation.ALTER_CONFIGS, _TOPIC, topic.name)
+    return View("settings.html", {"topic": topic, "entries": entries, "may_change": may_change})
+
+
+def change_setting(ask: Ask) -> Redirect:
+    value = None if "restore" in ask.form else ask.form.get("value", "").strip()
+    if value == "":
+        raise Problem(422, "enter a value, or restore the default")
+    topics.change_settings(ask.visit, ask.path["topic"], {ask.form.get("name", ""): value})
+    return Redirect(ask.link(done="changed"))
+
+
+def _health(topic: TopicMetadata) -> dict[str, Any]:
+    offline = behind = 0
+    for one in paced(topic.partitions):
+        offline += one.leader_id is None
+        behind += len(one.isr) < len(one.replicas)
+    return {"offline": offline, "behind": behind}
+
+
+PAGES: Final = (
+    Page("/topics", "topics", show_all, {"create": create}),
+    Page("/topics/{topic}", "topics", show_one, {"add": add_partitions, "delete": delete}),
+    Page("/topics/{topic}/settings", "topics", show_settings, {"change": change_setting}),
+)

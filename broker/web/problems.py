@@ -1,0 +1,80 @@
+"""Why a request failed, with its HTTP status (RFC 9457).
+
+400 means that a request contradicts the OpenAPI document, 422 that it is well formed and cannot be
+done.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from typing import Final
+
+from broker.gateway.gateway import QuotaExceeded
+from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError, sentence
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+
+DETAIL_CHARACTERS_MAX: Final = 1_000
+
+_STATUS: Final = {
+    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: 404,
+    ErrorCode.UNKNOWN_TOPIC_ID: 404,
+    ErrorCode.GROUP_ID_NOT_FOUND: 404,
+    ErrorCode.TRANSACTIONAL_ID_NOT_FOUND: 404,
+    ErrorCode.RESOURCE_NOT_FOUND: 404,
+    ErrorCode.TOPIC_ALREADY_EXISTS: 409,
+    ErrorCode.NON_EMPTY_GROUP: 409,
+    ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC: 409,
+    ErrorCode.UNKNOWN_MEMBER_ID: 409,
+    ErrorCode.STALE_MEMBER_EPOCH: 409,
+    ErrorCode.FENCED_MEMBER_EPOCH: 409,
+    ErrorCode.GROUP_MAX_SIZE_REACHED: 409,
+    ErrorCode.MESSAGE_TOO_LARGE: 413,
+    ErrorCode.RECORD_LIST_TOO_LARGE: 413,
+    ErrorCode.THROTTLING_QUOTA_EXCEEDED: 429,
+    ErrorCode.UNKNOWN_SERVER_ERROR: 500,
+}
+
+EXPECTED: Final = (OttlaError, QuotaExceeded, TimeoutError)
+"""The exceptions that `problem_of` accepts."""
+
+
+class Problem(OttlaError):
+    """`detail` is a sentence for people. `code` is Kafka's name of the error, if there is one."""
+
+    def __init__(
+        self,
+        status: int,
+        detail: str,
+        code: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> None:
+        if len(detail) > DETAIL_CHARACTERS_MAX:
+            detail = detail[:DETAIL_CHARACTERS_MAX] + "…"
+        detail = detail.encode(errors="backslashreplace").decode()
+        super().__init__(detail)
+        self.status = status
+        self.detail = detail
+        self.code = code
+        self.headers = {"retry-after": "1"} if status in (429, 503) else {}
+        self.headers |= headers or {}
+
+
+def problem_of(error: Exception) -> Problem:
+    match error:
+        case Problem():
+            return error
+        case QuotaExceeded():
+            seconds = math.ceil(error.seconds)
+            detail = f"you have exceeded your quota; try again in {seconds} s"
+            return Problem(429, detail, headers={"retry-after": str(seconds)})
+        case ProtocolError():
+            status = _STATUS.get(error.code, 503 if error.retriable else 422)
+            if error.code.name.endswith("_AUTHORIZATION_FAILED"):
+                status = 403
+            return Problem(status, sentence(error), error.code.name)
+        case TimeoutError():
+            return Problem(503, "the cluster did not respond in time; try again")
+        case DeadlineError() | ConnectionLostError() | NoClusterError():
+            return Problem(503, sentence(error))
+    return Problem(422, sentence(error))

@@ -1,0 +1,1 @@
+"""Reading, searching, showing and writing records for users of HTTP."""
