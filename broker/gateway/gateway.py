@@ -124,12 +124,12 @@ class Gateway:
         if until is None:
             return
         seconds = until - time.monotonic()
-        if seconds > THROTTLE_SECONDS_MAX:
-            raise QuotaExceeded(seconds)
-        if seconds > 0:
-            await asyncio.sleep(seconds)
-        else:
+        if seconds <= 0 or not self.rooms.services.metadata.state.quotas:
             del self._throttled[key]
+        elif seconds > THROTTLE_SECONDS_MAX:
+            raise QuotaExceeded(seconds)
+        else:
+            await asyncio.sleep(seconds)
 
     async def _call(self, broker_id: int, request: GatewayRequest) -> bytes:
         if broker_id == self._node_id:

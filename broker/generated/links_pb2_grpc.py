@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class LinksStub(object):
-    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto.
+    """The first two exist from metadata.version 26 on. Their payloads are in shares.proto.
     """
 
     def __init__(self, channel):
@@ -53,7 +53,7 @@ class LinksStub(object):
 
 
 class LinksServicer(object):
-    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto.
+    """The first two exist from metadata.version 26 on. Their payloads are in shares.proto.
     """
 
     def ShareStates(self, request_iterator, context):
@@ -72,6 +72,7 @@ class LinksServicer(object):
 
     def Gateway(self, request_iterator, context):
         """The messages of gateway.proto, for users of the console and the HTTP API.
+        It needs no level: a broker of 0.1.0 refuses the call, and the user gets a 503.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -104,7 +105,7 @@ def add_LinksServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Links(object):
-    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto.
+    """The first two exist from metadata.version 26 on. Their payloads are in shares.proto.
     """
 
     @staticmethod

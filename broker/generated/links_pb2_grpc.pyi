@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class LinksStub:
-    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto."""
+    """The first two exist from metadata.version 26 on. Their payloads are in shares.proto."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -38,11 +38,13 @@ class LinksStub:
     DeadLetters: _grpc.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]
     """DeadLetterBatch and an empty response, for the leader of a dead letter partition."""
     Gateway: _grpc.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]
-    """The messages of gateway.proto, for users of the console and the HTTP API."""
+    """The messages of gateway.proto, for users of the console and the HTTP API.
+    It needs no level: a broker of 0.1.0 refuses the call, and the user gets a 503.
+    """
 
 @_typing.type_check_only
 class LinksAsyncStub(LinksStub):
-    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto."""
+    """The first two exist from metadata.version 26 on. Their payloads are in shares.proto."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ShareStates: _aio.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]  # type: ignore[assignment]
@@ -50,10 +52,12 @@ class LinksAsyncStub(LinksStub):
     DeadLetters: _aio.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]  # type: ignore[assignment]
     """DeadLetterBatch and an empty response, for the leader of a dead letter partition."""
     Gateway: _aio.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]  # type: ignore[assignment]
-    """The messages of gateway.proto, for users of the console and the HTTP API."""
+    """The messages of gateway.proto, for users of the console and the HTTP API.
+    It needs no level: a broker of 0.1.0 refuses the call, and the user gets a 503.
+    """
 
 class LinksServicer(metaclass=_abc_1.ABCMeta):
-    """These services exist from metadata.version 26 on. The payloads of the first two are in shares.proto."""
+    """The first two exist from metadata.version 26 on. Their payloads are in shares.proto."""
 
     @_abc_1.abstractmethod
     def ShareStates(
@@ -77,6 +81,8 @@ class LinksServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_links_pb2.Call],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_links_pb2.Reply], _abc.AsyncIterator[_links_pb2.Reply]]:
-        """The messages of gateway.proto, for users of the console and the HTTP API."""
+        """The messages of gateway.proto, for users of the console and the HTTP API.
+        It needs no level: a broker of 0.1.0 refuses the call, and the user gets a 503.
+        """
 
 def add_LinksServicer_to_server(servicer: LinksServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -115,6 +115,12 @@ class BrokersCluster(Cluster):
             self._control = self.open(self.bootstrap[0])
         return self._control
 
+    def abandon_requests(self) -> None:
+        """Close the connections that wait for a response."""
+        for connection in self._connections.values():
+            if isinstance(connection.transport, _Call) and connection.transport.pending:
+                connection.close()
+
     def refresh(self, topics: Iterable[str], *, create: bool = False) -> dict[str, ProtocolError]:
         state = self._services.metadata.state
         self.brokers = {

@@ -142,6 +142,69 @@ def test_one_connection_too_many_is_told_so(monkeypatch: pytest.MonkeyPatch) -> 
     run(test)
 
 
+def test_an_idle_connection_is_closed_before_and_after_a_request(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(http, "IDLE_SECONDS_MAX", 1.0)
+
+    async def test(port: int) -> None:
+        get = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n"
+        before, after = await asyncio.gather(talk(port, b""), talk(port, get))
+        assert (before, after[-6:]) == (b"", b"hello\n")
+
+    run(test)
+
+
+def test_a_peer_that_receives_nothing_loses_its_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http, "SEND_SECONDS_MAX", 0.2)
+    monkeypatch.setattr(http, "CONNECTIONS_MAX", 1)
+
+    async def test(port: int) -> None:
+        _, deaf = await asyncio.open_connection("127.0.0.1", port)
+        deaf.write(b"GET /large HTTP/1.1\r\nhost: a\r\n\r\n" * 200)
+        get = b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n"
+        async with asyncio.timeout(SECONDS_MAX):
+            while True:
+                with contextlib.suppress(ConnectionError):
+                    if b"hello" in await talk(port, get):
+                        break
+        deaf.close()
+
+    run(test)
+
+
+@pytest.mark.parametrize("peer_leaves", [False, True])
+def test_a_route_that_hangs_is_cancelled(
+    monkeypatch: pytest.MonkeyPatch, peer_leaves: bool
+) -> None:
+    monkeypatch.setattr(http, "ANSWER_SECONDS_MAX", 1_000 if peer_leaves else 0.1)
+
+    async def test() -> None:
+        begun, ended = asyncio.Event(), asyncio.Event()
+
+        async def hang(_: HttpRequest) -> HttpAnswer:
+            begun.set()
+            try:
+                return await asyncio.Future()
+            finally:
+                ended.set()
+
+        server = HttpServer("127.0.0.1", 0, {"/": hang})
+        await server.start()
+        async with asyncio.timeout(SECONDS_MAX), asyncio.TaskGroup() as tasks:
+            running = tasks.create_task(server.run())
+            reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+            writer.write(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n")
+            await begun.wait()
+            if not peer_leaves:
+                assert b"503" in await reader.readline()
+            writer.close()
+            await ended.wait()
+            running.cancel()
+
+    asyncio.run(test())
+
+
 def test_a_taken_port_is_a_sentence() -> None:
     async def test(port: int) -> None:
         with pytest.raises(ConfigError, match=r"is taken.*http\.listener"):

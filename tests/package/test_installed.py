@@ -25,6 +25,9 @@ DIST = ROOT / "dist"
 VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 PYENV = Path.home() / ".pyenv/versions"
 TEST = """
+import re
+from http.client import HTTPConnection
+
 import broker
 import controller
 import storage
@@ -39,6 +42,10 @@ def test_records_arrive_and_our_own_packages_are_ours(ottla_cluster):
     with Consumer(ottla_cluster.bootstrap) as consumer:
         consumer.assign_topic("arrivals", "earliest")
         assert [record.value for record in consumer.records(idle_seconds=1.0)] == [b"one"]
+    http = HTTPConnection(ottla_cluster.http_address(1), timeout=30)
+    for path in ("/console/topics/arrivals/records", "/v1/topics/arrivals/records"):
+        http.request("GET", path)
+        assert re.search(b'[>"]one[<"]', http.getresponse().read())
 """
 
 

@@ -19,6 +19,7 @@ CONTRACTS = {
     "high_watermarks": "broker",
     "links": "broker",
     "shares": "broker",
+    "gateway": "broker",
 }
 
 

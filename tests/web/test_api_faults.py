@@ -118,6 +118,14 @@ def test_a_client_that_is_cut_off_and_sends_again_leaves_no_duplicate(cluster, h
     check_stored_once(cluster, topic, places)
 
 
+def test_the_brokers_own_retry_doubles_no_record_without_a_key(cluster, http, topic):
+    url = f"/v1/topics/{topic}/records?partition=0"
+    web.ok(http.post(url, content=b"first"))
+    with cluster.delay("Produce", 60, times=1, topic=topic):  # the first attempt is appended
+        assert web.ok(http.post(url, content=b"late"))["offset"] == 1
+    assert [one["value"] for one in read_all(http, topic)] == ["first", "late"]
+
+
 def test_keys_are_remembered_through_killed_brokers_and_a_restart():
     source, places = random.Random(2), {}
     with Cluster(brokers=3) as cluster:

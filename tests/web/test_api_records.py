@@ -176,9 +176,10 @@ def test_aborted_records_are_left_out_unless_they_are_wanted(cluster, http, topi
     assert len(read_all(http, topic, isolation="read_uncommitted")) == 2
 
 
-def test_a_batch_that_decompresses_beyond_the_limit_is_refused(cluster, http, topic):
+@pytest.mark.parametrize("bomb", [{"value": bytes(20_000_000)}, {"headers": [("", b"")] * 6_000}])
+def test_a_batch_that_would_stall_the_broker_is_refused(cluster, http, topic, bomb):
     with Producer(cluster.bootstrap, compression="zstd") as producer:
-        producer.send(topic, bytes(20_000_000), partition=0)
+        producer.send(topic, **{"value": b"", **bomb}, partition=0)
     assert "use a Kafka client" in problem(http.get(f"/v1/topics/{topic}/records"), 422)
 
 

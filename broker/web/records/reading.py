@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
@@ -26,8 +27,10 @@ BATCH_BYTES_MAX: Final = 16 * 1024 * 1024
 """Of one decompressed batch."""
 RESULT_BYTES: Final = 1024 * 1024
 """The record with which a result reaches this size is its last."""
-_SMALL_BATCH_BYTES: Final = 256
-"""Even at the highest ratio, such a batch decompresses in a few milliseconds."""
+HEADERS_MAX: Final = 5_000
+"""Of one record. They are decoded without a pause."""
+_INLINE_BYTES: Final = 128 * 1024
+"""A larger batch is decompressed in a thread."""
 _WAIT_MS: Final = 200
 
 
@@ -79,7 +82,7 @@ class Reader:
 
     def assign(self, positions: Mapping[int, int]) -> None:
         """Begin to read at these offsets."""
-        self._fetching.close()
+        self._fetching.abandon_requests()
         self._fetching.topic(self.topic, wait_ms=0)
         self._fetcher = self._new_fetcher()
         self._fetcher.assign({(self.topic, index): one for index, one in positions.items()})
@@ -144,22 +147,25 @@ class Reader:
         )
 
     def _unpack(self, data: memoryview, at: int, header: BatchHeader) -> Iterator[Record]:
-        packed, codec = data[at + HEADER_SIZE : at + header.size], header.compression
         try:
-            if codec is Compression.NONE or len(packed) <= _SMALL_BATCH_BYTES:
-                plain = decompress(packed, codec, BATCH_BYTES_MAX)
-            else:
-                plain = wait(asyncio.to_thread(decompress, packed, codec, BATCH_BYTES_MAX))
-        except TooLarge:
+            plain = _decompressed(data[at + HEADER_SIZE : at + header.size], header.compression)
+            self.unpacked_bytes += len(plain)
+            for record in records_in(plain, header, headers_max=HEADERS_MAX):
+                pause()
+                yield record
+        except TooLarge as error:
             raise Problem(
                 422,
-                f"the batch at offsets {header.base_offset} to {header.last_offset} of topic "
-                f"'{self.topic}' has more than {BATCH_BYTES_MAX} bytes; use a Kafka client for it",
+                f"cannot read offsets {header.base_offset} to {header.last_offset} of topic "
+                f"'{self.topic}': {error}; use a Kafka client for them",
             ) from None
-        self.unpacked_bytes += len(plain)
-        for record in records_in(plain, header):
-            pause()
-            yield record
+
+
+def _decompressed(packed: memoryview, codec: Compression) -> bytes:
+    if len(packed) <= _INLINE_BYTES:
+        with contextlib.suppress(TooLarge):
+            return decompress(packed, codec, _INLINE_BYTES)
+    return wait(asyncio.to_thread(decompress, packed, codec, BATCH_BYTES_MAX))
 
 
 def size_of(record: ConsumerRecord) -> int:

@@ -41,6 +41,7 @@ from ottla.record.compression import (
     DECOMPRESSED_BYTES_MAX,
     Buffer,
     Compression,
+    TooLarge,
     decompress,
 )
 
@@ -277,8 +278,13 @@ def iter_records(
     return records_in(data, header)
 
 
-def records_in(data: bytes, header: BatchHeader) -> Iterator[Record]:
-    """Like `iter_records`, for records that are already decompressed."""
+def records_in(
+    data: bytes, header: BatchHeader, *, headers_max: int | None = None
+) -> Iterator[Record]:
+    """Like `iter_records`, for records that are already decompressed.
+
+    TooLarge: a record has more than `headers_max` headers.
+    """
     base_offset = header.base_offset
     last_offset_delta = header.last_offset_delta
     base_timestamp = header.base_timestamp
@@ -303,6 +309,8 @@ def records_in(data: bytes, header: BatchHeader) -> Iterator[Record]:
             header_count, cursor = read_varint(data, cursor)
             headers: tuple[tuple[str, bytes | None], ...] = ()
             if header_count:
+                if headers_max is not None and header_count > headers_max:
+                    raise TooLarge(f"a record has more than {headers_max} headers")
                 headers, cursor = _read_record_headers(data, cursor, header_count)
         except IndexError:
             raise DecodeError("a record ends beyond its batch") from None

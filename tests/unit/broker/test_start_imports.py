@@ -11,7 +11,17 @@ ROLES = "import broker.node, broker.roles.broker, broker.roles.controller, sys"
 
 
 @pytest.mark.parametrize(
-    "library", ["cryptography", "jwt", "prometheus_client", "scramp", "starlette", "uvicorn"]
+    "library",
+    [
+        "cryptography",
+        "jwt",
+        "prometheus_client",
+        "scramp",
+        "starlette",
+        "uvicorn",
+        "jinja2",
+        "greenlet",
+    ],
 )
 def test_a_node_loads_a_library_only_when_it_is_used(library: str) -> None:
     program = f"{ROLES}; print({library!r} in sys.modules)"

@@ -148,7 +148,9 @@ def test_a_published_port_leads_to_the_listener_that_advertises_it(
 ) -> None:
     service = services()[name]
     settings = settings_of(name, volumes)
-    (published,) = service["ports"]
+    published, console = service["ports"]
+    assert console.startswith("127.0.0.1:")  # it asks for no login
+    assert console.endswith(f":{settings.addresses.http().port}")
     host, outside, inside = published.split(":")
     bound = {listener.name: listener.address for listener in settings.addresses.client_listeners()}
     told = {listener.name: listener.address for listener in settings.addresses.advertised()}

@@ -4,7 +4,7 @@ import pytest
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader
-from storage.producers import ProducerState
+from storage.producers import DERIVED_ID_MIN, DERIVED_KEPT, ProducerState
 
 
 def header(
@@ -241,3 +241,27 @@ def test_a_coordinators_batches_all_begin_with_sequence_0() -> None:
     with pytest.raises(ProtocolError) as caught:
         state.check(batch, is_coordinators=True)
     assert caught.value.code is ErrorCode.INVALID_PRODUCER_EPOCH
+
+
+@pytest.mark.parametrize("is_reloaded", [False, True])
+def test_only_the_derived_ids_that_appended_last_are_remembered(is_reloaded):
+    state = ProducerState()
+    state.update(header(0, producer_id=7), 0)
+    for number in range(DERIVED_KEPT):
+        state.update(header(0, base_offset=1 + number, producer_id=DERIVED_ID_MIN + number), 0)
+    state.update(header(1, base_offset=20_000, producer_id=DERIVED_ID_MIN), 0)
+    if is_reloaded:
+        state = ProducerState.decode(state.encode())
+    state.update(header(0, base_offset=20_001, producer_id=DERIVED_ID_MIN + DERIVED_KEPT), 0)
+    assert len(state) == DERIVED_KEPT + 1
+    known = [state.get(one) is not None for one in (7, *range(DERIVED_ID_MIN, DERIVED_ID_MIN + 3))]
+    assert known == [True, True, False, True]
+
+
+def test_a_derived_id_with_an_open_transaction_is_not_forgotten():
+    state = ProducerState()
+    state.update(header(0, producer_id=DERIVED_ID_MIN, transactional=True), 0)
+    for number in range(1, DERIVED_KEPT + 1):
+        state.update(header(0, base_offset=number, producer_id=DERIVED_ID_MIN + number), 0)
+    assert state.end_transaction(DERIVED_ID_MIN, 0, 0, 20_000, 0) == 0
+    assert state.expire(1_000, 1) == DERIVED_KEPT + 1

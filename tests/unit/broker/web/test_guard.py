@@ -1,0 +1,42 @@
+import pytest
+
+from broker.web.console.sessions import SESSION_MS, SESSIONS_OF_USER_MAX, Sessions
+from broker.web.guard import check_host, check_origin
+from broker.web.logins import Login
+from broker.web.problems import Problem
+
+
+@pytest.mark.parametrize("host", ["localhost", "LOCALHOST:80", "127.0.0.9:1", "[::1]:1", "Proxy:8"])
+def test_loopback_and_allowed_hosts_are_served(host):
+    check_host(host, ["proxy"])
+
+
+@pytest.mark.parametrize(
+    "host", [None, "", "localhost.example", "127.0.0.1.example", "a@localhost", "[", "0.0.0.0"]
+)
+def test_other_hosts_are_refused(host):
+    with pytest.raises(Problem):
+        check_host(host, ["proxy"])
+
+
+def test_another_site_may_link_but_neither_frame_nor_post():
+    link = {"sec-fetch-site": "cross-site", "sec-fetch-dest": "document"}
+    check_origin("GET", link)
+    check_origin("POST", {"origin": "http://localhost:1", "host": "localhost:1"})
+    for method, headers in [
+        ("POST", link),
+        ("GET", {**link, "sec-fetch-dest": "iframe"}),
+        ("POST", {"origin": "http://localhost:2", "host": "localhost:1"}),
+    ]:
+        with pytest.raises(Problem):
+            check_origin(method, headers)
+
+
+def test_a_session_ends_with_its_time_and_one_user_cannot_end_those_of_others():
+    sessions, alice = Sessions(), Login("User:alice")
+    cookie = sessions.begin(alice, 0)
+    others = [sessions.begin(Login("User:bob"), 0) for _ in range(2_000)]
+    assert sum(sessions.find(one, 0) is not None for one in others) == SESSIONS_OF_USER_MAX
+    assert sessions.find(cookie, SESSION_MS - 1) is alice
+    assert sessions.find(cookie, SESSION_MS) is None
+    assert not sessions.is_token(sessions.token(others[-1], "User:bob"), cookie, "User:alice")
