@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
-from typing import Final
+from collections import deque
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+T = TypeVar("T")
 
 SLICE_NS: Final = 500_000
 """After this time, work lets the event loop serve others."""
@@ -56,3 +61,55 @@ class Pace:
     async def pause(self) -> None:
         await asyncio.sleep(self.stop())
         self.start()
+
+
+class Turnstile:
+    """Lets `per_turn` tasks pass in one turn of the loop, in the order of their arrival.
+
+    A thousand requests that arrive together would make a turn so long that the broker is fenced.
+    """
+
+    def __init__(self, per_turn: int) -> None:
+        self._per_turn = per_turn
+        self._passed = 0
+        self._waiting: deque[asyncio.Future[None]] = deque()
+
+    async def enter(self) -> None:
+        loop = asyncio.get_running_loop()
+        if self._passed < self._per_turn:
+            if not self._passed:
+                loop.call_soon(self._next_turn)
+            self._passed += 1
+        else:
+            self._waiting.append(loop.create_future())
+            await self._waiting[-1]
+
+    def _next_turn(self) -> None:
+        self._passed = 0
+        while self._waiting and self._passed < self._per_turn:
+            if not (future := self._waiting.popleft()).done():
+                future.set_result(None)
+                self._passed += 1
+        if self._passed:
+            asyncio.get_running_loop().call_soon(self._next_turn)
+
+
+_computing = 0
+_usual_interval_seconds = sys.getswitchinterval()
+
+
+async def compute_in_thread(function: Callable[[], T]) -> T:
+    """Run Python code that cannot pause, such as an import.
+
+    Each time the loop needs the interpreter's lock back, it waits for the switch interval. That is
+    5 ms by default, several times for one request, so it is lowered meanwhile.
+    """
+    global _computing
+    _computing += 1
+    sys.setswitchinterval(SLICE_NS / 1e9)
+    try:
+        return await asyncio.to_thread(function)
+    finally:
+        _computing -= 1
+        if not _computing:
+            sys.setswitchinterval(_usual_interval_seconds)

@@ -11,11 +11,14 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
+from broker.gateway.pacing import Turnstile
 from broker.http.connection import CONNECTION, HttpConnection
 from broker.http.routes import HttpAnswer, HttpLimits, HttpRequest, Route, Site
 
 logger = logging.getLogger(__name__)
 
+REQUESTS_PER_TURN = 16
+"""Requests for the site that begin in one turn of the loop. Probes and scrapes never wait."""
 _READING = ("GET", "HEAD")
 
 
@@ -27,6 +30,7 @@ class HttpApp:
         self._site = site
         self._limits = limits
         self._site_connections = 0
+        self._turnstile = Turnstile(REQUESTS_PER_TURN)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         connection: HttpConnection = scope["state"][CONNECTION]
@@ -71,6 +75,7 @@ class HttpApp:
         if site is None or not site.serves(scope["path"]):
             response = await self._route(Request(scope, receive))
         elif self._admits(connection, site):
+            await self._turnstile.enter()
             await site(scope, receive, send)
             return
         else:

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.backlog import Backlog
 from broker.binding import bind_fault
+from broker.gateway.pacing import compute_in_thread
 from broker.http.routes import HttpAnswer as HttpAnswer
 from broker.http.routes import HttpLimits, Site
 from broker.http.routes import HttpRequest as HttpRequest
@@ -147,7 +148,7 @@ class HttpServer:
     async def _load(self) -> Connections:
         async with self._loading:
             if self._connections is None:
-                self._connections = await asyncio.to_thread(self._import)
+                self._connections = await compute_in_thread(self._import)
         return self._connections
 
     def _import(self) -> Connections:

@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Any, Final
 
 from broker.gateway.gateway import Gateway
 from broker.handlers.services import BrokerServices
 from broker.security.access import Operation, ResourceType
 from broker.security.session import Session
-from broker.web.blocking import paced, wait
+from broker.web.blocking import wait
 from controller.state import TopicMetadata
 from ottla.client.admin import Admin
 from ottla.client.cluster import Cluster
@@ -137,7 +137,10 @@ class BrokersCluster(Cluster):
                 failures[name] = error
                 self.topics.pop(name, None)
             else:
-                self.topics[name] = _described(topic)
+                partitions: Any = _Partitions(topic)
+                self.topics[name] = TopicDescription(
+                    name, topic.topic_id, topic.internal, partitions
+                )
         self.stale = False
         return failures
 
@@ -163,11 +166,17 @@ def visible_topic(services: BrokerServices, session: Session, name: str) -> Topi
     raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{subject} does not exist")
 
 
-def _described(topic: TopicMetadata) -> TopicDescription:
-    partitions = tuple(
-        PartitionDescription(
+class _Partitions(Sequence[PartitionDescription]):
+    """Describes a partition when the client asks for it. Most requests need few of them."""
+
+    def __init__(self, topic: TopicMetadata) -> None:
+        self._partitions = topic.partitions
+
+    def __len__(self) -> int:
+        return len(self._partitions)
+
+    def __getitem__(self, index: Any) -> Any:
+        one = self._partitions[index]
+        return PartitionDescription(
             one.index, one.leader_id, one.leader_epoch, one.replicas, one.isr, one.offline_replicas
         )
-        for one in paced(topic.partitions)
-    )
-    return TopicDescription(topic.name, topic.topic_id, topic.internal, partitions)

@@ -7,11 +7,13 @@ nor the memory for it.
 from __future__ import annotations
 
 import asyncio
+import gc
 import json
 import logging
 import ssl
 from typing import TYPE_CHECKING, Final
 
+from broker.gateway.pacing import compute_in_thread
 from broker.node_settings import NodeSettings
 from broker.node_settings.exposure import exposure_of
 
@@ -61,12 +63,13 @@ class Entrance:
         """Load the site when it is wanted, and do its background work until cancelled."""
         await self._is_wanted.wait()
         try:
-            self._site = await asyncio.to_thread(self._load)
+            self._site = await compute_in_thread(self._load)
         except Exception:  # for example, an upgrade has replaced the files; the broker serves on
             logger.exception("the console and the HTTP API cannot be loaded; restart the node")
             return
         finally:
             self._is_loaded.set()
+        gc.freeze()  # a full collection would visit all the loaded code, and stall the loop
         await self._site.run()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

@@ -28,7 +28,6 @@ from ottla.client import Admin, Producer
 from ottla.client.model import NewTopic
 from ottla.testing import Cluster
 from tests.benchmark.many_partitions import wait_until
-from tests.benchmark.measure import Brokers
 from tests.support import web
 
 GROUPS = 1_000
@@ -179,6 +178,7 @@ def noise(rounds: int) -> None:
             for name in sorted(found, reverse=number % 2 == 0):
                 with processes(browse, [(str(http.base_url), pages)] if name == "with" else []):
                     found[name].append(produce(producer))
+        del producer
         print("| busy console | p50, ms (range) | p99, ms (range) |\n|---|--:|--:|")
         for name, tries in found.items():
             cells = [
@@ -208,32 +208,30 @@ async def post(address: str, request: bytes, connections: int) -> list[float]:
 def api() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     batch = json.dumps({"records": [{"value": "x" * 100}] * 100})
-    print(
-        "| connections | records a request | records/s | p99, ms | CPU of the nodes, ms/request |"
-    )
+    print("| connections | records a request | records/s | p99, ms | longest wait of others, ms |")
     print("|--:|--:|--:|--:|--:|")
-    with Cluster(brokers=3) as cluster, web.client(cluster) as http:
+    wait_ms = _SPAWN.RawValue("d")
+    with (
+        Cluster(brokers=3) as cluster,
+        web.client(cluster) as http,
+        processes(ping, [(cluster.address(1), wait_ms)]),
+    ):
         web.ok(http.post("/v1/topics", json={"name": "load", "partitions": 3}))
-        brokers = Brokers(cluster)
         for connections, count in ((1, 1), (CONNECTIONS, 1), (10, 100)):
             path, body = ("records", "x" * 100) if count == 1 else ("batches", batch)
             request = (
                 f"POST /v1/topics/load/{path} HTTP/1.1\r\nhost: localhost\r\n"
                 f"content-length: {len(body)}\r\n\r\n{body}"
             )
-            cpu, begun = brokers.cpu_seconds(), time.perf_counter()
+            wait_ms.value, begun = 0, time.perf_counter()
             done = asyncio.run(post(cluster.http_address(1), request.encode(), connections))
             seconds = time.perf_counter() - begun
             print(
                 f"| {connections:,} | {count} | {len(done) * count / seconds:,.0f} "
                 f"| {statistics.quantiles(done, n=100)[98] * 1000:,.0f} "
-                f"| {(brokers.cpu_seconds() - cpu) / len(done) * 1000:.2f} |",
+                f"| {wait_ms.value:.0f} |",
                 flush=True,
             )
-        print(
-            "stalls of a loop above 0.5 s:",
-            sum(cluster.log(n).count("stood still") for n in cluster.node_ids),
-        )
 
 
 def main() -> None:

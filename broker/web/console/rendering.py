@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
@@ -12,6 +11,7 @@ from typing import Any, Final
 import jinja2
 from markupsafe import Markup, escape
 
+from broker.gateway.pacing import compute_in_thread
 from broker.security.access import Operation, ResourceType
 from broker.web.blocking import paced, wait
 from broker.web.console.page import link
@@ -61,7 +61,7 @@ class Renderer:
     def render(self, name: str, values: Mapping[str, Any]) -> bytes:
         """Only a function that `blocking.run` has called may use this."""
         if name not in self._loaded:
-            self._loaded[name] = wait(asyncio.to_thread(self._load, name))
+            self._loaded[name] = wait(compute_in_thread(lambda: self._load(name)))
         page = bytearray()
         for piece in paced(self._loaded[name].generate(values)):
             page += piece.encode()

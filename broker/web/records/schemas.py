@@ -10,13 +10,14 @@ The broker therefore needs no address of a registry, and sends no request to one
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections import OrderedDict
+from functools import partial
 from typing import Final
 
 import msgspec
 
+from broker.gateway.pacing import compute_in_thread
 from broker.security.access import Operation, ResourceType
 from broker.web.blocking import wait
 from broker.web.records.avro_values import SCHEMA_BYTES_MAX, AvroError, Schema, parse_schema
@@ -88,7 +89,7 @@ class Schemas:
             raise AvroError(f"topic '{self._topic}' has no Avro schema with id {schema_id}")
         referenced: dict[int, str] = {}
         self._add_references(entry, referenced, {entry.id})
-        schema = wait(asyncio.to_thread(parse_schema, entry.schema, referenced.values()))
+        schema = wait(compute_in_thread(partial(parse_schema, entry.schema, referenced.values())))
         self._parsed[schema_id] = schema
         if len(self._parsed) > PARSED_MAX:
             self._parsed.popitem(last=False)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import codecs
 import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Literal
 
+from broker.gateway.pacing import compute_in_thread
 from broker.web.blocking import paced, wait
 from broker.web.records import avro_values, json_values
 from broker.web.records.avro_values import AvroError, Schema
@@ -102,8 +103,8 @@ class Values:
             self._is_prepared = True
             try:
                 if self._schema_text:
-                    parsing = asyncio.to_thread(avro_values.parse_schema, self._schema_text)
-                    self._pasted = wait(parsing)
+                    parsing = partial(avro_values.parse_schema, self._schema_text)
+                    self._pasted = wait(compute_in_thread(parsing))
                 else:
                     self._schemas.refresh(self._visit)
             except AvroError as error:

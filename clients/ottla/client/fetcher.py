@@ -42,6 +42,9 @@ _ANSWER_MARGIN_MS = 2_000
 _WAIT_MS_MAX = 1_000  # interval at which overdue responses are noticed
 _LOOK_MS = 10  # checking the sockets for every record would cost more than the record
 
+Unpack = Callable[[memoryview, int, BatchHeader, int], Iterator[Record]]
+"""Returns the records of the batch at a position. It may leave out those below the given offset."""
+
 
 @dataclass(slots=True)
 class ConsumerRecord:
@@ -88,7 +91,7 @@ class Fetcher:
 
     `reset`: where to continue if an offset no longer exists; with None that is an error. With
     READ_COMMITTED the fetcher returns no record at or above the last stable offset, and none of an
-    aborted transaction. `unpack` returns the records of the batch at a position.
+    aborted transaction. `unpack` replaces the decoding of batches.
     """
 
     def __init__(
@@ -99,7 +102,7 @@ class Fetcher:
         isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
         fetch_bytes: int = FETCH_BYTES,
         partition_bytes: int = PARTITION_BYTES,
-        unpack: Callable[[memoryview, int, BatchHeader], Iterator[Record]] = iter_records,
+        unpack: Unpack = lambda data, at, header, _: iter_records(data, at, header),
     ) -> None:
         self._unpack = unpack
         self._cluster = cluster
@@ -364,7 +367,7 @@ class Fetcher:
             is_aborted = aborted.covers(header, partial(_first_key, data, at, header))
             wanted = not header.is_control and not is_aborted
             if wanted and header.last_offset >= (partition.position or 0):
-                for record in self._unpack(data, at, header):
+                for record in self._unpack(data, at, header, partition.position or 0):
                     # Brokers send whole batches, even if the requested offset is inside one.
                     if record.offset >= (partition.position or 0):
                         yield ConsumerRecord(
