@@ -14,7 +14,7 @@ from tests.benchmark.listener.sampling import fill, measure
 from tests.benchmark.listener.table import table
 from tests.benchmark.listener.work import Job
 
-_TASKS = {"consume": False, "consume and answer": True}
+_TASKS = ("consume", "consume and answer", "compute and answer")
 _PACKAGES = ("confluent-kafka", "faststream", "aiokafka", "pydantic", "msgspec")
 _SETTINGS = {"group.initial.rebalance.delay.ms": 0, "offsets.topic.num.partitions": 1}
 
@@ -30,13 +30,15 @@ def main() -> None:
     began_at, load = time.monotonic(), os.getloadavg()[0]
     with Cluster(1, settings=_SETTINGS) as cluster, Admin(cluster.bootstrap) as admin:
         fill(admin, cluster.bootstrap)
-        for task, answers in _TASKS.items():
+        for task in _TASKS:
+            answers, is_taxed = task.endswith("answer"), task.startswith("compute")
             samples = {program: [] for program in programs}
             for number in range(arguments.rounds):
                 print(f"{task}: round {number + 1} of {arguments.rounds}", file=sys.stderr)
                 for program in reversed(programs) if number % 2 else programs:
                     name = f"run-{time.monotonic_ns()}"
-                    job = Job(cluster.bootstrap, name, program.library, name if answers else None)
+                    to = name if answers else None
+                    job = Job(cluster.bootstrap, name, program.library, to, is_taxed)
                     samples[program].append(measure(admin, program, job))
             print(table(task, samples), end="\n\n", flush=True)
     print(
