@@ -25,6 +25,8 @@ from broker.http.routes import HttpLimits
 
 CONNECTION: Final = "ottla.connection"
 """The key of a request's `HttpConnection` in the ASGI scope's state."""
+CHUNKS_MAX: Final = 2_048
+"""Of one body. Each costs 10 µs, however small it is."""
 _PIECE_BYTES: Final = 16 * 1024
 
 
@@ -46,7 +48,6 @@ class Connections:
             proxy_headers=False,
             workers=1,  # the default is read from a variable
             timeout_keep_alive=int(limits.idle_seconds_max),
-            h11_max_incomplete_event_size=limits.head_bytes_max,
         )
         self._config.load()
 
@@ -72,11 +73,29 @@ class Connections:
             connection.release()
 
 
+class _Parser(h11.Connection):
+    """Counts the chunks of a body."""
+
+    _chunks = 0
+
+    def next_event(self) -> h11.Event | type[h11.NEED_DATA] | type[h11.PAUSED]:
+        event = super().next_event()
+        if isinstance(event, h11.Request):
+            self._chunks = 0
+        elif isinstance(event, h11.Data) and event.chunk_start:
+            self._chunks += 1
+            if self._chunks > CHUNKS_MAX:
+                text = f"the body has more than {CHUNKS_MAX} chunks; send larger ones"
+                raise h11.RemoteProtocolError(text, error_status_hint=413)
+        return event
+
+
 class HttpConnection(H11Protocol):
     """One connection."""
 
     def __init__(self, config: Config, limits: HttpLimits) -> None:
         super().__init__(config, ServerState(), {CONNECTION: self})
+        self.conn = _Parser(h11.SERVER, limits.head_bytes_max)
         self._limits = limits
         self._receiving: asyncio.TimerHandle | None = None
         self._sending: asyncio.TimerHandle | None = None

@@ -17,7 +17,7 @@ class WebSettings:
         "http.client.listener.name",
         None,
         "The client listener whose certificate and authentication the console and the HTTP API "
-        "use. Without a value: the first of those that protect most.",
+        "use. Without a value: the most secure one.",
     )
     allowed_hosts: tuple[str, ...] = setting(
         "http.allowed.hosts",

@@ -30,11 +30,11 @@ def check_host(host_header: str | None, allowed_hosts: Collection[str]) -> None:
         )
 
 
-def check_origin(method: str, headers: Mapping[str, str]) -> None:
-    """Allow programs, the console's own pages, and links that a person follows."""
+def check_origin(method: str, headers: Mapping[str, str], *, is_page: bool) -> None:
+    """Allow programs, the console's own pages, and links that a person follows to a page."""
     site = headers.get("sec-fetch-site")
     if site is not None:
-        is_link = method == "GET" and headers.get("sec-fetch-dest") == "document"
+        is_link = is_page and method == "GET" and headers.get("sec-fetch-dest") == "document"
         is_foreign = site not in ("same-origin", "none") and not is_link
     else:
         origin = headers.get("origin")

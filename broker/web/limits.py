@@ -13,7 +13,8 @@ from broker.web.problems import Problem
 BODY_BYTES_MAX: Final = 2 * 1024 * 1024
 ALL_BODIES_BYTES_MAX: Final = 64 * 1024 * 1024
 READERS_MAX: Final = 128
-"""Requests of the HTTP API that read records. Each holds a few megabytes at most."""
+"""Requests of the HTTP API that read records. Each holds one decompressed batch, and one
+response of each broker."""
 PAGES_MAX: Final = 16
 """Pages of the console that are being made."""
 

@@ -77,7 +77,7 @@ class WebSite:
                 raise Problem(403, "this broker requires TLS; use https:// with the same port")
             else:
                 return RedirectResponse(f"https://{host}{CONSOLE}/")
-        check_origin(request.method, request.headers)
+        check_origin(request.method, request.headers, is_page=not is_api)
         if request.scope["path"] in ("/", CONSOLE):
             return RedirectResponse(CONSOLE + "/")
         return None

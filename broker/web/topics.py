@@ -27,7 +27,6 @@ def create_topic(
 
 
 def delete_topic(visit: Visit, name: str) -> None:
-    visit.topic(name)
     visit.admin.delete_topic(name)
 
 

@@ -90,6 +90,12 @@ def test_requests_of_one_connection_are_answered_in_turn() -> None:
             + b"z" * (http.BODY_BYTES_MAX + 1),
             b"413",
         ),
+        pytest.param(
+            b"GET / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n"
+            + b"1\r\nx\r\n" * 2_049,
+            b"413",
+            id="tiny chunks",
+        ),
         (b"\x16\x03\x01 not HTTP\r\n\r\n", b"400"),
     ],
 )

@@ -114,6 +114,14 @@ def test_every_broker_applies_the_rights_of_the_user(secure):
             assert refused.json()["code"].endswith("_AUTHORIZATION_FAILED")
 
 
+def test_the_right_to_create_a_topic_is_enough(secure):
+    with Admin(secure.bootstrap, security=secure.security) as admin:
+        admin.set_password("maker", "p")
+        admin.create_acls([allow("maker", Operation.CREATE, "made")])
+    with web.client(secure, auth=("maker", "p")) as http:
+        assert eventually(lambda: http.post("/v1/topics", json={"name": "made"}).is_success)
+
+
 def test_rights_and_the_audit_log_see_the_address_of_the_http_client(secure):
     with Admin(secure.bootstrap, security=secure.security) as admin:
         admin.set_password("placed", "p")

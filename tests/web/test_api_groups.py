@@ -56,6 +56,17 @@ def test_only_a_commit_makes_progress(cluster, http, topic, group):
     problem(http.get(url), 404)
 
 
+@pytest.mark.parametrize("member", [None, "a"])
+def test_a_group_that_begins_at_the_end_skips_nothing_after_its_first_poll(http, topic, member):
+    fill(http, topic, 3)
+    wanted = {"topic": topic, "from": "latest", "member": member}
+    assert ok(http.post(f"/v1/groups/{topic}/poll", json=wanted))["records"] == []
+    ok(http.post(f"/v1/topics/{topic}/records", content=b"new"))
+    for _ in range(2):
+        found = ok(http.post(f"/v1/groups/{topic}/poll", json=wanted))
+        assert [one["value"] for one in found["records"]] == ["new"]
+
+
 def test_members_share_the_partitions_on_any_broker(cluster, http, topic):
     url = f"/v1/groups/{topic}"
     fill(http, topic, 3)

@@ -10,6 +10,7 @@ import pytest
 from broker.web.limits import BODY_BYTES_MAX, READERS_MAX
 from ottla.client import Admin, Producer, TransactionalProducer
 from ottla.client.quotas import QuotaEntity
+from ottla.core.hashing import partition_for_key
 from tests.support import web
 from tests.support.web import events, eventually, ok, problem, read_all
 
@@ -76,6 +77,26 @@ def test_a_request_above_the_size_of_a_batch_keeps_its_order_and_is_repeatable(h
     assert [one["value"] for one in read_all(http, topic)] == [one["value"] for one in records]
 
 
+def test_a_repeat_after_more_partitions_loses_no_record(http):
+    def key(*places):
+        candidates = (f"k{number}" for number in range(1000))
+        return next(
+            k
+            for k in candidates
+            if places == tuple(partition_for_key(k.encode(), n) for n in (2, 3))
+        )
+
+    url = "/v1/topics/growing"
+    new = {"name": "growing", "partitions": 2, "settings": {"max.message.bytes": "1000"}}
+    ok(http.post("/v1/topics", json=new))
+    records = [{"key": key(0, 2), "value": "a"}, {"key": key(1, 0), "value": "b" * 2000}]
+    request = {"json": {"records": records}, "headers": {"Idempotency-Key": "once"}}
+    problem(http.post(f"{url}/batches", **request), 413)
+    ok(http.patch(url, json={"partitions": 3, "settings": {"max.message.bytes": None}}))
+    eventually(lambda: http.post(f"{url}/batches", **request).is_success)
+    assert "b" * 2000 in [one["value"] for one in read_all(http, "growing")]
+
+
 def test_a_key_that_is_used_for_other_records_loses_none(http, topic):
     for value in (b"one", b"two", b"one"):
         headers = {"Idempotency-Key": "same"}
@@ -96,6 +117,7 @@ def test_a_key_that_is_used_for_other_records_loses_none(http, topic):
         ("records", b"x" * 1_100_000, 413, "max.message.bytes"),
         ("records", b"x" * (BODY_BYTES_MAX + 1), 413, "send less"),
         ("batches", b'{"records": [', 400, "truncated"),
+        ("batches", b'{"records": [' + b"{}," * 600_000, 413, "braces"),
         ("batches", b'{"records": []}', 400, "$.records"),
         ("batches", b'{"records": [{"valu": "x"}]}', 400, "valu"),
         ("batches", b'{"records": [{"value": {"a": 1}}]}', 400, "$.records[0].value"),
@@ -198,6 +220,43 @@ def test_events_follow_a_topic_and_continue_after_their_id(cluster, http, topic)
         "GET", f"{url}/events?idle=0.3", headers={"Last-Event-ID": last["id"]}
     ) as again:
         assert [one["data"]["value"] for one in events(again)] == ["missed"]
+
+
+def test_events_include_partitions_that_are_added(http, topic):
+    with http.stream("GET", f"/v1/topics/{topic}/events?limit=1&idle=20") as stream:
+        ok(http.patch(f"/v1/topics/{topic}", json={"partitions": 4}))
+        ok(http.post(f"/v1/topics/{topic}/records?partition=3", content=b"new"))
+        assert [one["id"] for one in events(stream)] == ["0:0,1:0,2:0,3:1"]
+
+
+def test_a_cursor_behind_an_open_transaction_does_not_move_back(cluster, http, topic):
+    with TransactionalProducer(cluster.bootstrap, transactional_id=topic) as producer:
+        producer.init_transactions()
+        producer.begin()
+        producer.send(topic, b"open", partition=0)
+        producer.flush()
+        ok(http.post(f"/v1/topics/{topic}/records?partition=0", content=b"behind it"))
+        for start, cursor in (("0:2", "0:2"), ("0:99", "0:2"), ("latest", "0:0")):
+            found = ok(http.get(f"/v1/topics/{topic}/records?partition=0&from={start}"))
+            assert found == {"records": [], "next": cursor}
+
+
+def test_a_reader_decompresses_one_batch_at_a_time_and_starves_no_partition(cluster, http):
+    topic = cluster.fresh_topic(partitions=12)
+    with Producer(cluster.bootstrap, compression="zstd", linger_ms=60_000) as producer:
+        for index in range(12):
+            for _ in range(20):
+                producer.send(topic, b"x", partition=index)
+    seen = set()
+
+    def has_seen_all():
+        response = http.get(f"/v1/topics/{topic}/records?limit=12")
+        partitions = {one["partition"] for one in response.json().get("records", ())}
+        assert len(partitions) <= 1
+        seen.update(partitions)
+        return len(seen) == 12
+
+    eventually(has_seen_all)
 
 
 def test_readers_are_limited_and_end_with_their_connections(cluster, http, topic):

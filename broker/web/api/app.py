@@ -22,7 +22,7 @@ from broker.web.api.models import NAME_CHARACTERS_MAX, ProblemDetails
 from broker.web.api.operation import EVENTS, JSON, Call, EventStream, Operation
 from broker.web.door import Door, host_of
 from broker.web.entrance import OPENAPI
-from broker.web.limits import BODY_BYTES_MAX, READERS_MAX, Room, body_of
+from broker.web.limits import READERS_MAX, Room, body_of
 from broker.web.logins import Login
 from broker.web.problems import EXPECTED, Problem, problem_of
 
@@ -36,6 +36,8 @@ OPERATIONS: Final = (
     *topics.OPERATIONS,
     *groups.OPERATIONS,
 )
+OBJECTS_MAX: Final = 100_000
+"""In a body. They are all decoded, without a pause, before the length of a list is checked."""
 _BOM: Final = b"\xef\xbb\xbf"
 
 
@@ -98,7 +100,7 @@ class _Path:
         async with contextlib.AsyncExitStack() as stack:
             body: Any = None
             if operation.body is not None:
-                receiving = body_of(request, self._door.bodies, BODY_BYTES_MAX)
+                receiving = body_of(request, self._door.bodies, operation.body_bytes_max)
                 body = _body(operation.body, await stack.enter_async_context(receiving))
             if operation.reads_records:
                 stack.enter_context(self._readers.taken())
@@ -195,6 +197,8 @@ def _body(kind: type, data: bytes) -> Any:
         return data
     if data[:2] in (b"\xff\xfe", b"\xfe\xff"):
         raise Problem(400, "the body is UTF-16; save it as UTF-8")
+    if data.count(b"{") > OBJECTS_MAX:
+        raise Problem(413, f"the body has more than {OBJECTS_MAX} braces; send less at a time")
     data = data.removeprefix(_BOM)
     try:
         try:

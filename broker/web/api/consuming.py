@@ -83,6 +83,11 @@ def follow(call: Call[Following, None]) -> EventStream:
         heard = sent = time.monotonic()
         while not query.limit or count < query.limit:
             limit = min(query.limit - count, _EVENTS_AT_ONCE) if query.limit else _EVENTS_AT_ONCE
+            partitions = len(visit.topic(reader.topic).partitions)
+            if not query.partition.strip() and partitions > len(cursor):
+                added = parse_partitions("", reader.topic, partitions, PARTITIONS_MAX)
+                cursor = dict.fromkeys(added, 0) | reader.cursor()
+                reader.assign(cursor)
             records = reader.take(limit, ends, round(min(query.idle or 1, 1) * 1000))
             if not visit.login.is_valid():
                 raise Problem(401, "the login has ended; connect again")

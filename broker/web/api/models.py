@@ -43,7 +43,7 @@ def alternatives(*groups: tuple[str, ...]) -> Meta:
     return Meta(extra_json_schema={"not": {"anyOf": pairs}})
 
 
-class Request(Struct, forbid_unknown_fields=True):
+class Request(Struct, forbid_unknown_fields=True, gc=False):
     """The base of what clients send. A misspelled field is an error."""
 
 

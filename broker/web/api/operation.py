@@ -54,6 +54,7 @@ class Operation:
     media_type: str = JSON
     headers: Mapping[str, str] = field(default_factory=dict)
     """Optional request headers, with their meaning."""
+    body_bytes_max: int = 512 * 1024
     reads_records: bool = False
     """Whether it counts against READERS_MAX."""
 

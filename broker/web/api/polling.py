@@ -54,7 +54,7 @@ class Poll(Request):
     partition: Partitions = ""
     start: Annotated[
         Literal["earliest", "latest"],
-        Meta(description="Where a partition without a committed offset begins."),
+        Meta(description="Where a partition without an offset begins. `latest` is committed."),
     ] = field(name="from", default="earliest")
     limit: Limit = 100
     wait: Wait = 0
@@ -95,8 +95,12 @@ def poll(call: Call[None, Poll]) -> Polled:
     committed = _committed(visit, group_id, wanted, indexes)
     ranges = reader.ranges(indexes)
     ends = {index: offsets.stop for index, offsets in ranges.items()}
-    starts = {**(ends if wanted.start == "latest" else {}), **committed}
-    reader.assign(reader.positions(Start(cursor=starts), ranges))
+    if wanted.start == "latest":
+        # Otherwise the next poll would begin at a later end, and skip what is not committed.
+        new = {index: end for index, end in ends.items() if index not in committed}
+        _commit(visit, group_id, wanted.member, {(wanted.topic, i): end for i, end in new.items()})
+        committed |= new
+    reader.assign(reader.positions(Start(cursor=committed), ranges))
     records = reader.take(wanted.limit, ends, round(wanted.wait * 1000))
     offsets = [
         Position(wanted.topic, index, offset)
@@ -113,14 +117,20 @@ def commit(call: Call[None, Commit]) -> None:
     offsets = {(one.topic, one.partition): one.offset for one in call.body.offsets}
     for key in paced(offsets):
         visit.check_partition(*key)
-    if offsets and call.body.member is not None:
-        Membership(visit, group_id, call.body.member).commit(offsets)
-    elif offsets:
-        visit.admin.set_offsets(group_id, offsets)
+    _commit(visit, group_id, call.body.member, offsets)
 
 
 def leave(call: Call[None, None]) -> None:
     Membership(call.visit, call.path["group"], call.path["member"]).leave()
+
+
+def _commit(
+    visit: Visit, group_id: str, member: str | None, offsets: dict[tuple[str, int], int]
+) -> None:
+    if offsets and member is not None:
+        Membership(visit, group_id, member).commit(offsets)
+    elif offsets:
+        visit.admin.set_offsets(group_id, offsets)
 
 
 def _partitions(visit: Visit, group_id: str, wanted: Poll, count: int) -> list[int]:
@@ -152,7 +162,7 @@ OPERATIONS: Final = (
         "/v1/groups/{group}/poll",
         "Read the records after a group's committed offsets",
         in_slices(poll),
-        "Until their offsets are committed, each poll returns the same records. A member has to "
+        "Until their offsets are committed, later polls return the records again. A member has to "
         "poll within group.consumer.session.timeout.ms, 45 seconds by default.",
         body=Poll,
         response=Polled,

@@ -5,11 +5,12 @@ from __future__ import annotations
 import base64
 from typing import Annotated, Final
 
-from msgspec import UNSET, Meta, Raw, Struct, UnsetType, field
+from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
 from broker.gateway.pacing import Pace
 from broker.web.api.models import RECORDS_MAX, Base64, Header, Index, Offset, Request, alternatives
 from broker.web.api.operation import Call, Operation
+from broker.web.limits import BODY_BYTES_MAX
 from broker.web.problems import Problem
 from broker.web.records.writing import NewRecord
 
@@ -39,11 +40,9 @@ class Item(Request):
     key: str | UnsetType | None = UNSET
     key_base64: Base64 | UnsetType = UNSET
     value: Annotated[str | UnsetType | None, Meta(description="Text, stored as UTF-8.")] = UNSET
-    value_json: Annotated[Raw, Meta(description="Any JSON, stored as it is written.")] = field(
-        default_factory=Raw
-    )
+    value_json: Annotated[Raw | UnsetType, Meta(description="Any JSON, stored as it is.")] = UNSET
     value_base64: Base64 | UnsetType = UNSET
-    headers: Annotated[list[OneHeader], Meta(max_length=HEADERS_MAX)] = []  # noqa: RUF012
+    headers: Annotated[tuple[OneHeader, ...], Meta(max_length=HEADERS_MAX)] = ()
     partition: Index | None = None
     timestamp: Annotated[Offset | None, Meta(description="Milliseconds since 1970.")] = None
 
@@ -98,7 +97,8 @@ async def produce_many(call: Call[None, Batch]) -> Places:
             (one.name, _bytes(f"{where}.headers", one.value, one.value_base64))
             for one in item.headers
         )
-        value = _bytes(f"{where}.value", item.value, item.value_base64, bytes(item.value_json))
+        json = b"" if item.value_json is UNSET else bytes(item.value_json)
+        value = _bytes(f"{where}.value", item.value, item.value_base64, json)
         key = _bytes(f"{where}.key", item.key, item.key_base64)
         records.append(NewRecord(value, key, headers, item.partition, item.timestamp))
         if pace.is_due:
@@ -134,6 +134,7 @@ OPERATIONS: Final = (
         body=bytes,
         response=Place,
         headers=_KEYED,
+        body_bytes_max=BODY_BYTES_MAX,
     ),
     Operation(
         "produceBatch",
@@ -146,5 +147,6 @@ OPERATIONS: Final = (
         body=Batch,
         response=Places,
         headers=_KEYED,
+        body_bytes_max=BODY_BYTES_MAX,
     ),
 )

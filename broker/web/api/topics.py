@@ -12,6 +12,7 @@ from broker.web.api.models import INT32_MAX, After, Limit, Name, Request
 from broker.web.api.operation import Call, Operation, in_slices
 from broker.web.blocking import paced
 from broker.web.logs import log_facts
+from broker.web.problems import Problem
 from broker.web.visit import Visit
 from controller.state import TopicMetadata
 
@@ -96,7 +97,11 @@ def list_topics(call: Call[Listing, None]) -> Topics:
 def create(call: Call[None, NewTopic]) -> TopicSummary:
     new = call.body
     topics.create_topic(call.visit, new.name, new.partitions, new.replication_factor, new.settings)
-    return _summary(call.visit.topic(new.name))
+    # The right to create a topic does not include the right to describe it.
+    created = call.visit.state.topic_named(new.name)
+    if created is None:
+        raise Problem(503, f"topic '{new.name}' is created, but this broker does not know it yet")
+    return _summary(created)
 
 
 def describe(call: Call[None, None]) -> Topic:
@@ -169,6 +174,7 @@ OPERATIONS: Final = (
         _ONE,
         "Change settings, or add partitions",
         in_slices(change),
+        "The user also needs the right to describe the topic.",
         body=TopicChange,
         response=Topic,
     ),

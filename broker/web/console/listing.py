@@ -72,7 +72,7 @@ class Listing:
             return found, {"from": cursor_text(found.cursor or {})}
         if before := self._query.get("before"):
             places = self.reader.positions(parse_start(before), ranges)
-            ranges = {i: range(r.start, places[i]) for i, r in ranges.items()}
+            ranges = {i: range(r.start, min(places[i], r.stop)) for i, r in ranges.items()}
         found = self.search(ranges, True)
         return found, {"before": cursor_text(found.cursor or {})}
 

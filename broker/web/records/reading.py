@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import random
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
@@ -55,7 +56,8 @@ class Reader:
     def ranges(self, indexes: Sequence[int]) -> dict[int, range]:
         """The offsets that can be read in each partition."""
         starts, ends = (
-            self._look_up(indexes, spec) for spec in (OffsetSpec.EARLIEST, OffsetSpec.LATEST)
+            self._look_up(indexes, spec, self._isolation)
+            for spec in (OffsetSpec.EARLIEST, OffsetSpec.LATEST)
         )
         return {index: range(starts[index] or 0, ends[index] or 0) for index in indexes}
 
@@ -74,20 +76,25 @@ class Reader:
         elif start.lookup == OffsetSpec.EARLIEST:
             found = dict.fromkeys(ranges, 0)
         else:
-            found = self._look_up([*ranges], start.lookup)
+            found = self._look_up([*ranges], start.lookup, self._isolation)
+        # An open transaction ends the range early. A place behind it must not move back.
+        ahead = [i for i, offset in found.items() if offset is not None and offset > ranges[i].stop]
+        ends = self._look_up(ahead, OffsetSpec.LATEST, IsolationLevel.READ_UNCOMMITTED)
         return {
             index: ranges[index].stop
             if offset is None
-            else min(max(offset, ranges[index].start), ranges[index].stop)
+            else min(max(offset, ranges[index].start), ends.get(index) or ranges[index].stop)
             for index, offset in found.items()
         }
 
     def assign(self, positions: Mapping[int, int]) -> None:
         """Begin to read at these offsets."""
         self._fetching.abandon_requests()
-        self._fetching.topic(self.topic, wait_ms=0)
+        self._fetching.stale = True
         self._fetcher = self._new_fetcher()
-        self._fetcher.assign({(self.topic, index): one for index, one in positions.items()})
+        # In a fixed order, the backlog of the first partitions would starve the others.
+        indexes = random.sample([*positions], len(positions))
+        self._fetcher.assign({(self.topic, index): positions[index] for index in indexes})
 
     def cursor(self) -> dict[int, int]:
         """The offset of the next record in each assigned partition."""
@@ -133,9 +140,11 @@ class Reader:
                 subject = partition_subject(self.topic, index)
                 raise DeadlineError(f"{subject} returns no records at offset {position}; try again")
 
-    def _look_up(self, indexes: Sequence[int], wanted: int) -> dict[int, int | None]:
+    def _look_up(
+        self, indexes: Sequence[int], wanted: int, isolation: IsolationLevel
+    ) -> dict[int, int | None]:
         keys: list[TopicPartition] = [(self.topic, index) for index in indexes]
-        found = list_offsets(self._visit.cluster, dict.fromkeys(keys, wanted), self._isolation)
+        found = list_offsets(self._visit.cluster, dict.fromkeys(keys, wanted), isolation)
         return {index: one.offset for (_, index), one in found.items()}
 
     def _new_fetcher(self) -> Fetcher:
@@ -146,6 +155,7 @@ class Reader:
             fetch_bytes=FETCH_BYTES,
             partition_bytes=PARTITION_BYTES,
             unpack=self._unpack,
+            frugal=True,
         )
 
     def _unpack(

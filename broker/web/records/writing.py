@@ -106,8 +106,8 @@ class Writer:
 
         async def write_partition(index: int) -> None:
             try:
-                for number, batch in enumerate(batches[index]):
-                    base = await self._append(visit, topic, index, batch, seed, number, deadline)
+                for batch in batches[index]:
+                    base = await self._append(visit, topic, index, batch, seed, deadline)
                     for delta, position in enumerate(batch.numbers):
                         places[position] = index, base + delta
                     batch.numbers.clear()
@@ -133,15 +133,15 @@ class Writer:
         index: int,
         batch: _Batch,
         seed: bytes | None,
-        number: int,
         deadline: float,
     ) -> int:
-        """Append the batch with this `number` in its partition. Return its base offset."""
+        """Append a batch. Return its base offset."""
         key = (topic.topic_id, index)
         if seed is None:
             producer_id, sequence = self._borrow(key)
         else:
-            digest = hashlib.sha256(seed + b"%d" % number).digest()
+            # The id names the batch's records: with more partitions, a repeat makes other batches.
+            digest = hashlib.sha256(seed + repr(batch.numbers).encode()).digest()
             producer_id, sequence = DERIVED_ID_MIN | int.from_bytes(digest[:8]) >> 2, 0
         data = batch.builder.build(
             producer_id=producer_id, producer_epoch=0, base_sequence=sequence

@@ -91,7 +91,8 @@ class Fetcher:
 
     `reset`: where to continue if an offset no longer exists; with None that is an error. With
     READ_COMMITTED the fetcher returns no record at or above the last stable offset, and none of an
-    aborted transaction. `unpack` replaces the decoding of batches.
+    aborted transaction. `unpack` replaces the decoding of batches. A `frugal` fetcher returns all
+    buffered records of a partition before it turns to another, and fetches only if none are left.
     """
 
     def __init__(
@@ -103,8 +104,10 @@ class Fetcher:
         fetch_bytes: int = FETCH_BYTES,
         partition_bytes: int = PARTITION_BYTES,
         unpack: Unpack = lambda data, at, header, _: iter_records(data, at, header),
+        frugal: bool = False,
     ) -> None:
         self._unpack = unpack
+        self._frugal = frugal
         self._cluster = cluster
         self._reset = reset
         self._isolation = isolation
@@ -148,7 +151,7 @@ class Fetcher:
         """
         now_ms = self._cluster.now_ms()
         deadline_ms = now_ms + wait_ms
-        if now_ms - self._looked_ms >= _LOOK_MS:
+        if not self._frugal and now_ms - self._looked_ms >= _LOOK_MS:
             # Do this even if some partitions have buffered records, so that the others are fetched
             # meanwhile.
             self._exchange(FETCH_WAIT_MS_MAX, 0)
@@ -178,10 +181,12 @@ class Fetcher:
                 partition.position = record.offset + 1
                 records.append(record)
                 if len(records) >= max_records:
-                    # The next call begins with another partition.
-                    self._partitions[key] = self._partitions.pop(key)
+                    if not self._frugal:  # the next call begins with another partition
+                        self._partitions[key] = self._partitions.pop(key)
                     return records
             partition.records = None
+            if self._frugal:  # the next fetch begins with another partition
+                self._partitions[key] = self._partitions.pop(key)
         return records
 
     def _resolve(self) -> None:

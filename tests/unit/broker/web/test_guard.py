@@ -21,15 +21,17 @@ def test_other_hosts_are_refused(host):
 
 def test_another_site_may_link_but_neither_frame_nor_post():
     link = {"sec-fetch-site": "cross-site", "sec-fetch-dest": "document"}
-    check_origin("GET", link)
-    check_origin("POST", {"origin": "http://localhost:1", "host": "localhost:1"})
+    check_origin("GET", link, is_page=True)
+    check_origin("POST", {"origin": "http://localhost:1", "host": "localhost:1"}, is_page=True)
+    with pytest.raises(Problem):
+        check_origin("GET", link, is_page=False)
     for method, headers in [
         ("POST", link),
         ("GET", {**link, "sec-fetch-dest": "iframe"}),
         ("POST", {"origin": "http://localhost:2", "host": "localhost:1"}),
     ]:
         with pytest.raises(Problem):
-            check_origin(method, headers)
+            check_origin(method, headers, is_page=True)
 
 
 def test_a_session_ends_with_its_time_and_one_user_cannot_end_those_of_others():
