@@ -79,19 +79,20 @@ property-long: $(READY) ## Property tests with 10,000 examples a machine; TESTS=
 	  -o faulthandler_timeout=0 \
 	  $(or $(TESTS),tests/property)
 
-faults: $(READY) ## The tests that break real disks and networks; as root
+UNLESS_SHORT = $(if $(SHORT), and not long)
+faults: $(READY) ## The tests that break real disks and networks; as root; SHORT=1
 	@test "$$(id -u)" = 0 || { echo "make faults mounts file systems and makes network namespaces: run it as root"; exit 1; }
-	$(BIN)/python -m pytest -m root tests
+	$(BIN)/python -m pytest -m "root$(UNLESS_SHORT)" tests
 
 .PHONY: browser
 browser: $(READY) ## Use the console in headless Chromium; SCREENSHOTS=1 renews those of docs/; needs chromium
 	$(if $(SCREENSHOTS),OTTLA_SCREENSHOTS=docs/screenshots) $(BIN)/python -m pytest -m browser tests/web
 
-compose: $(READY) ## Build the image, run docker-compose.yml and break it; as root where no Docker engine answers
-	$(BIN)/python -m pytest -m compose -o faulthandler_timeout=900 --durations=0 tests/compose
+compose: $(READY) ## Build the image, run docker-compose.yml and break it; as root where no Docker engine answers; SHORT=1
+	$(BIN)/python -m pytest -m "compose$(UNLESS_SHORT)" -o faulthandler_timeout=900 --durations=0 tests/compose
 
-conformance: $(READY) $(KAFKA_JARS)/.ready $(SPRING)/target/classpath ## Compare with Apache Kafka itself: its tools, its files; needs java and mvn
-	OTTLA_KAFKA_JARS=$(KAFKA_JARS) $(BIN)/python -m pytest tests/conformance tests/chaos/test_exactly_once.py -m apache_kafka
+conformance: $(READY) $(KAFKA_JARS)/.ready $(SPRING)/target/classpath ## Compare with Apache Kafka itself: its tools, its files; needs java and mvn; SHORT=1
+	OTTLA_KAFKA_JARS=$(KAFKA_JARS) $(BIN)/python -m pytest tests/conformance tests/chaos/test_exactly_once.py -m "apache_kafka$(UNLESS_SHORT)"
 
 compatibility: $(READY) $(KAFKA_JARS)/.ready ## Run every client × scenario and every framework, write clients/COMPATIBILITY.md; needs java, mvn, node, go, cargo, kcat; CLIENTS=a,b SCENARIOS=x,y FRAMEWORKS=a,b replace only these cells
 	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.conformance.compatibility \

@@ -19,6 +19,7 @@ def test_confluent_kafka_under_random_kills(tmp_path: Path) -> None:
     assert outcome.events
 
 
+@pytest.mark.long
 def test_the_java_client_under_random_kills(tmp_path: Path) -> None:
     outcome = run("java", 12, 8, tmp_path)
     assert outcome.is_good, f"{outcome}; {outcome.events}"

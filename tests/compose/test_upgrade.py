@@ -56,7 +56,11 @@ def released(engine: Mapping[str, str], tmp_path: Path) -> Iterator[Stack]:
 
 
 @pytest.mark.parametrize(
-    ("way", "patience_ms"), [(0, 120_000), (1, 30_000)], ids=["with-pause", "without-pause"]
+    ("way", "patience_ms"),
+    [
+        pytest.param(0, 120_000, id="with-pause"),
+        pytest.param(1, 30_000, id="without-pause", marks=pytest.mark.long),
+    ],
 )
 def test_a_released_stack_with_its_volumes_becomes_this_one(
     released: Stack, way: int, patience_ms: int

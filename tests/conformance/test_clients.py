@@ -17,6 +17,8 @@ from tests.support.apache_kafka import JARS_VARIABLE
 pytestmark = [pytest.mark.apache_kafka, pytest.mark.needs("kcat", "javac")]
 
 CLIENTS = ("confluent_kafka", "aiokafka", "kafka_python", "kcat", "java")
+SHORT = ("confluent_kafka", "java")
+"""The clients of the short form. test_four_clients.py covers the basics of the others."""
 SECONDS_MAX = 360
 LEFT_TO_THE_WHOLE_TABLE = {
     (client, scenario)
@@ -45,7 +47,11 @@ def run(request: pytest.FixtureRequest) -> Iterator[TableRun]:
         yield run
 
 
-@pytest.mark.parametrize("key", KEYS, ids=name_of)
+def case_of(key: Key) -> object:
+    return pytest.param(key, id=name_of(key), marks=[] if key[0] in SHORT else [pytest.mark.long])
+
+
+@pytest.mark.parametrize("key", [case_of(key) for key in KEYS])
 def test_a_client_does_a_scenario(run: TableRun, key: Key) -> None:
     cell = run.cells[key].result(SECONDS_MAX)
     if cell.verdict is not None:

@@ -63,6 +63,7 @@ def test_topics(cluster: Cluster) -> None:
     assert "made" not in topics("--list").split()
 
 
+@pytest.mark.long
 def test_settings(cluster: Cluster) -> None:
     def configs(*arguments: str) -> str:
         return run_tool(CONFIGS, cluster.bootstrap, *arguments)
@@ -92,6 +93,7 @@ def test_settings(cluster: Cluster) -> None:
     assert "DYNAMIC_GROUP_CONFIG:consumer.session.timeout.ms=50000" in configs("--describe", *group)
 
 
+@pytest.mark.long
 def test_quotas(cluster: Cluster) -> None:
     def configs(*arguments: str) -> str:
         return run_tool(CONFIGS, cluster.bootstrap, *arguments)
@@ -114,6 +116,7 @@ def test_quotas(cluster: Cluster) -> None:
     configs("--alter", *user, "--delete-config", "controller_mutation_rate")
 
 
+@pytest.mark.long
 def test_quotas_of_addresses(cluster: Cluster) -> None:
     def configs(*arguments: str) -> str:
         return run_tool(CONFIGS, cluster.bootstrap, *arguments)
@@ -131,6 +134,7 @@ def test_quotas_of_addresses(cluster: Cluster) -> None:
     assert configs("--describe", "--entity-type", "ips").strip() == ""
 
 
+@pytest.mark.long
 def test_metrics_of_clients(cluster: Cluster) -> None:
     def subscriptions(*arguments: str) -> str:
         return run_tool(CLIENT_METRICS, cluster.bootstrap, *arguments)
@@ -167,6 +171,7 @@ def metrics(cluster: Cluster, node_id: int) -> list[str]:
     return text.splitlines()
 
 
+@pytest.mark.long
 def test_the_quorum_and_the_features(cluster: Cluster) -> None:
     status = run_tool(QUORUM, cluster.bootstrap, "describe", "--status")
     assert re.search(rf"^LeaderId: +{cluster.controller()}$", status, re.M)

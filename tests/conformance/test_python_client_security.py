@@ -65,6 +65,7 @@ def unsecured_token() -> str:
     ],
     ids=lambda one: one.mechanism,
 )
+@pytest.mark.long
 def test_records_are_sent_and_read_for_longer_than_a_session(
     kafka: ApacheKafka, security: Security
 ) -> None:

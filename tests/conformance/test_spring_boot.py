@@ -54,6 +54,7 @@ class Control(BaseHTTPRequestHandler):
 
 
 @pytest.mark.needs("mvn", "javac")
+@pytest.mark.long
 def test_the_application_passes_its_tests_on_a_secure_cluster() -> None:
     done: list[str] = []
     with Cluster(brokers=3, secure=True) as cluster:

@@ -224,6 +224,7 @@ def test_every_panel_has_data(scene: Scene) -> None:
     assert prometheus.firing() == set()
 
 
+@pytest.mark.long
 def test_every_alert_fires_when_its_fault_is_made(scene: Scene) -> None:
     cluster, prometheus = scene.cluster, scene.prometheus
     wait("all nodes are scraped", lambda: len(prometheus.query("ottla_node_ready == 1")) == 3)
