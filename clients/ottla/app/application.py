@@ -17,13 +17,14 @@ from contextlib import (
 )
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from ottla.app.calls import ANY_PARTITION, current_stage
+from ottla.app.calls import current_stage
 from ottla.app.codecs import Format, SchemaPending, SchemaRegistry, check_annotation, encode
 from ottla.app.connection import Connection
 from ottla.app.engine.group_runner import GroupRunner
 from ottla.app.errors import SendError
 from ottla.app.listener import DEFAULT_RETRY, Listener, is_topic_name
 from ottla.app.observer import Observer, Tracer
+from ottla.app.outputs import ANY_PARTITION
 from ottla.app.queues.runner import QueueRunner
 from ottla.app.records import Headers, Key, Sent, header_list, key_bytes
 from ottla.app.runner import Runner, Services

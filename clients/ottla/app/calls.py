@@ -4,30 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from itertools import islice
 from operator import length_hint
 from time import monotonic
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from confluent_kafka import Message
 
 from ottla.app.codecs import SchemaPending, UndecodableError, codec_for
 from ottla.app.codecs.plain import bare_encoder
 from ottla.app.listener import Listener
+from ottla.app.outputs import ANY_PARTITION, Output, Outputs, Source
 from ottla.app.records import Answer, HeaderList, Record, header_list, key_bytes
 from ottla.app.runner import Services
 from ottla.core.errors import ConfigError
 
-Source: TypeAlias = "Message | list[Message]"
-Output: TypeAlias = tuple[Source, str, bytes | None, bytes | None, HeaderList | None, int]
-"""Source, topic, value, key, headers, partition. A plain tuple, since each answer needs one."""
-
 _UNREADABLE: Final[HeaderList] = []
-ANY_PARTITION: Final = -1
 RUN_SECONDS: Final = 0.004
 """How long a handler that never suspends may occupy the loop."""
 _CALLS_PER_CLOCK_READING: Final = 32
@@ -39,7 +35,7 @@ class Work:
     def __init__(self, records: list[Message], attempt: int) -> None:
         self.todo = iter(records)
         self.attempt = attempt
-        self.outputs: list[Output] = []
+        self.outputs = Outputs()
         """Of the calls that succeeded."""
         self.error: BaseException | None = None
         """Of the last call."""
@@ -53,12 +49,6 @@ class Work:
     def withdraw(self) -> int:
         """Remove the records that are not started, and count them. Atomic under the GIL."""
         return len(list(self.todo))
-
-    def take_outputs_before(self, last: Message) -> list[Output]:
-        """Remove the outputs of the records before `last`, while a thread may add its outputs."""
-        taken = [output for output in self.outputs[:] if output[0] is not last]
-        del self.outputs[: len(taken)]
-        return taken
 
 
 @dataclass(slots=True)
@@ -90,6 +80,7 @@ class Caller:
         self._has_plain_answers = listener.to is not None and writing.format is None
         self._usual_answer: tuple[type | None, Callable[[Any], bytes | None]] = None, bytes
         """The type of the latest answer, and its encoder."""
+        self._usual_envelope = listener.to or "", None, ANY_PARTITION
         self._listener = listener
         self._tracer = services.tracer
         self._is_async = listener.is_async
@@ -128,9 +119,9 @@ class Caller:
 
     async def _call_each(self, work: Work, stage: Stage, ends_at: float) -> None:
         """The fast path: `_call` for each record, with the usual case written out."""
-        function, to, is_async = self._listener.function, self._listener.to or "", self._is_async
+        function, is_async = self._listener.function, self._is_async
         parse, wants_record = self._parse, self._wants_record
-        outputs, staged = work.outputs, stage.outputs
+        outputs, staged, envelope = work.outputs, stage.outputs, self._usual_envelope
         kind, dump = self._usual_answer
         while length_hint(work.todo):
             for message in islice(work.todo, _CALLS_PER_CLOCK_READING):
@@ -146,17 +137,19 @@ class Caller:
                     continue
                 if type(result) is kind and not staged:
                     try:
-                        outputs.append(
-                            (message, to, dump(result), message.key(), None, ANY_PARTITION)
-                        )
-                        continue
+                        outputs.values.append(dump(result))
                     except Exception:
                         pass  # `_answers` explains the error
+                    else:
+                        outputs.keys.append(message.key())
+                        outputs.envelopes.append(envelope)
+                        outputs.sources.append(message)
+                        continue
                 if result is not None:
                     staged += await self._with_schema(work, self._answers, message, result)
                     if self._has_plain_answers and type(result) not in (kind, Answer):
                         kind, dump = self._usual_answer = type(result), bare_encoder(type(result))
-                outputs += staged
+                outputs.add(staged)
                 staged.clear()
             if monotonic() > ends_at:
                 return
@@ -172,7 +165,7 @@ class Caller:
                 result = await result
             if result is not None:
                 stage.outputs += await self._with_schema(work, self._answers, source, result)
-        work.outputs += stage.outputs
+        work.outputs.add(stage.outputs)
         stage.outputs.clear()
 
     async def _with_schema(self, work: Work, function: Callable[..., Any], *arguments: Any) -> Any:
@@ -224,12 +217,6 @@ class Caller:
             return source, to, data, key, headers, ANY_PARTITION
         with self._tracer.sending(to, headers := headers or []):
             return source, to, data, key, headers, ANY_PARTITION
-
-
-def sources_of(output: Output) -> Sequence[Message]:
-    """The records whose call produced the output."""
-    source = output[0]
-    return source if isinstance(source, list) else [source]
 
 
 def headers_of(message: Any) -> list[tuple[str, bytes | None]]:

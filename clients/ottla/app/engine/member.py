@@ -26,7 +26,7 @@ from ottla.core.errors import OttlaError
 logger = logging.getLogger("ottla.app")
 T = TypeVar("T")
 
-FETCH_RECORDS_MAX: Final = 4_000
+FETCH_RECORDS_MAX: Final = 8_000
 """Each fetch costs several switches between threads."""
 _POLL_SECONDS: Final = 0.01
 """Also the longest wait of a job."""

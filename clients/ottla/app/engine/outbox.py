@@ -12,18 +12,17 @@ import math
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from operator import itemgetter
 from typing import Final
 
 from confluent_kafka import Message
 
-from ottla.app.calls import Output
 from ottla.app.engine.member import Member
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.engine.writer import Wave, Writer
+from ottla.app.outputs import Output, Outputs
 
 COMMIT_SECONDS: Final = 0.2
-WAVE_RECORDS_MAX: Final = 4_000
+WAVE_RECORDS_MAX: Final = 16_000
 TRANSACTION_RECORDS_MAX: Final = 20_000
 """The limit with `exactly_once`, where each wave costs several round trips."""
 WAVE_BYTES_MAX: Final = 8 * 2**20
@@ -62,12 +61,12 @@ class Outbox:
             and self.writing_seconds < AHEAD_SECONDS_MAX
         )
 
-    def add_answers(self, outputs: list[Output], sources: list[Message]) -> None:
+    def add_answers(self, outputs: Outputs, sources: list[Message]) -> None:
         """`sources` includes the records whose calls produced the outputs."""
         if outputs:
             self._wave.source_bytes += sum(map(len, sources))
-            self._wave.answers += outputs
-            self._wave.value_bytes += sum(map(len, filter(None, map(itemgetter(2), outputs))))
+            self._wave.answers.extend(outputs)
+            self._wave.value_bytes += sum(map(len, filter(None, outputs.values)))
             self._is_due.set()
 
     def add_dead_letter(self, letter: Output) -> None:

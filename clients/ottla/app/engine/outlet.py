@@ -8,12 +8,13 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from operator import length_hint
 from typing import Any, Final
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from ottla.app.calls import Output
+from ottla.app.outputs import Output, Outputs
 from ottla.core.errors import OttlaError
 
 TRANSACTION_TIMEOUT_MS: Final = 10_000
@@ -30,7 +31,9 @@ class Abandoned(OttlaError):
 class Undelivered(OttlaError):
     """Some records were not acknowledged. `outputs` has them, and the others of their keys."""
 
-    def __init__(self, topic: str | None, errors: list[KafkaError], outputs: list[Output]) -> None:
+    def __init__(
+        self, topic: str | None, errors: list[KafkaError], outputs: Sequence[Output]
+    ) -> None:
         super().__init__(f"cannot write to the topic {topic}: {errors[0].str()}")
         self.codes = {error.code() for error in errors}
         self.outputs = outputs
@@ -59,7 +62,7 @@ class Outlet:
         self._abandoned = abandoned
         self._is_in_transaction = False
 
-    def write(self, outputs: list[Output]) -> None:
+    def write(self, outputs: Sequence[Output]) -> None:
         """Return when all records are acknowledged. Raises Undelivered."""
         self._failures.clear()
         try:
@@ -116,12 +119,15 @@ class Outlet:
                 self._producer.abort_transaction(_STEP_SECONDS)
         del self._producer  # disconnects here, and not in a thread that collects garbage
 
-    def _queue(self, outputs: list[Output]) -> None:
+    def _queue(self, outputs: Sequence[Output]) -> None:
         # A large allocation makes glibc merge the small blocks of the previous wave. Otherwise it
         # reuses them in scattered order, and `produce` misses the CPU's cache for each record.
         bytearray(4_096)
+        queued = self._queue_plain(outputs) if isinstance(outputs, Outputs) else 0
+        if queued == len(outputs):
+            return
         produce = self._producer.produce
-        for _, topic, value, key, headers, partition in outputs:
+        for _, topic, value, key, headers, partition in outputs[queued:]:
             while True:
                 try:
                     if headers:
@@ -138,6 +144,18 @@ class Outlet:
                     self._flush()
                     errors = [*(one for one, _ in self._failures), error.args[0]]
                     raise Undelivered(topic, errors, outputs) from None
+
+    def _queue_plain(self, outputs: Outputs) -> int:
+        """The fast path of `_queue`. It ends at the first error, and returns how far it came."""
+        if (topic := outputs.plain_topic()) is None:
+            return 0
+        produce, values = self._producer.produce, iter(outputs.values)
+        try:
+            for value, key in zip(values, outputs.keys, strict=True):
+                produce(topic, value, key)
+        except (BufferError, KafkaException):
+            return len(outputs) - length_hint(values) - 1
+        return len(outputs)
 
     def _flush(self) -> None:
         while self._producer.flush(_WAIT_SECONDS):

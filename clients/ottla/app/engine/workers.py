@@ -164,7 +164,7 @@ class Workers:
         self._size, self._is_computing = 1, False
         started = len(run.records) - work.withdraw()
         if started:
-            outputs = work.take_outputs_before(run.records[started - 1])
+            outputs = work.outputs.take_before(run.records[started - 1])
             self._outbox.add_answers(outputs, run.records[:started])
             work.settled = started - 1
         self._scheduler.settle(run, work.settled, min(started, 1))

@@ -16,13 +16,13 @@ import logging
 import threading
 import time
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final
 
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
-from ottla.app.calls import Output, sources_of
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.lane import Partition
 from ottla.app.engine.member import Member, MembershipLost
@@ -30,6 +30,7 @@ from ottla.app.engine.outlet import Abandoned, Outlet, Undelivered
 from ottla.app.errors import SendError, describe
 from ottla.app.failures import dead_letter, report_failure, smaller
 from ottla.app.listener import Listener
+from ottla.app.outputs import Output, Outputs, sources_of
 from ottla.app.runner import Services
 from ottla.app.topics import create_dead_letter_topic
 from ottla.core.errors import ConfigError
@@ -48,7 +49,7 @@ _REBALANCING: Final = (KafkaError.ILLEGAL_GENERATION, KafkaError.REBALANCE_IN_PR
 class Wave:
     """Everything that was finished since the previous wave."""
 
-    answers: list[Output] = field(default_factory=list)
+    answers: Outputs = field(default_factory=Outputs)
     dead_letters: list[Output] = field(default_factory=list)
     bookmarks: dict[Partition, Bookmark] = field(default_factory=dict)
     value_bytes: int = 0
@@ -103,10 +104,10 @@ class Writer:
                 self._deliver(wave.dead_letters, wave)
                 self._commit(member)
         self.trouble, self._failures = None, 0
-        if self._listener.exactly_once or not wave.answers:
-            sent: dict[str, int] = Counter(map(itemgetter(1), wave.answers))
+        if (topic := wave.answers.plain_topic()) is not None:
+            sent = {topic: len(wave.answers)}
         else:
-            sent = {wave.answers[0][1]: len(wave.answers)}
+            sent = Counter(map(itemgetter(0), wave.answers.envelopes))
         for observer in self._services.observers:
             for topic, records in sent.items():
                 observer.sent(topic, records)
@@ -117,7 +118,7 @@ class Writer:
         while self._outlets:
             self._outlets.popitem()[1].close()
 
-    def _deliver(self, outputs: list[Output], wave: Wave) -> None:
+    def _deliver(self, outputs: Sequence[Output], wave: Wave) -> None:
         parts = [outputs] if outputs else []
         while parts:
             try:
@@ -127,7 +128,7 @@ class Writer:
                 parts[0] = error.outputs
                 parts = self._after_refusal(parts, 0, error, wave)
 
-    def _transact(self, answers: list[list[Output]], wave: Wave, member: Member) -> None:
+    def _transact(self, answers: list[Sequence[Output]], wave: Wave, member: Member) -> None:
         outlet = self._outlet(transactional=True)
         parts = [part for part in (*answers, list(wave.dead_letters)) if part]
         while True:
@@ -173,8 +174,8 @@ class Writer:
         return offsets
 
     def _after_refusal(
-        self, parts: list[list[Output]], index: int, error: Undelivered, wave: Wave
-    ) -> list[list[Output]]:
+        self, parts: list[Sequence[Output]], index: int, error: Undelivered, wave: Wave
+    ) -> list[Sequence[Output]]:
         """The parts to write next. A broker refuses whole batches, so halving finds the record."""
         part = parts[index]
         is_record_fault = not error.codes.isdisjoint(_RECORD_FAULTS)
@@ -197,7 +198,7 @@ class Writer:
             wave.dead_letters.append(dead_letter(self._listener, message, failure))
         dead = set(map(id, sources))
         void = {id(one) for one in wave.answers if dead.issuperset(map(id, sources_of(one)))}
-        wave.answers = [one for one in wave.answers if id(one) not in void]
+        wave.answers.discard(void)
         return [left for part in parts if (left := [one for one in part if id(one) not in void])]
 
     def _after_failed_commit(self, failure: KafkaException) -> None:

@@ -11,10 +11,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from typing import Final
 
-from ottla.app.calls import Caller, Work, sources_of
+from ottla.app.calls import Caller, Work
 from ottla.app.codecs import SchemaPending
 from ottla.app.failures import report_failure, retry_delay
 from ottla.app.listener import Listener
+from ottla.app.outputs import sources_of
 from ottla.app.queues.jobs import Job
 from ottla.app.queues.member import Member
 from ottla.app.queues.writes import Writes

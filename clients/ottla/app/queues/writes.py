@@ -9,10 +9,10 @@ from typing import Final
 
 from confluent_kafka import KafkaError
 
-from ottla.app.calls import ANY_PARTITION, Output
 from ottla.app.errors import SendError
 from ottla.app.failures import dead_letter, report_failure, smaller
 from ottla.app.listener import Listener
+from ottla.app.outputs import ANY_PARTITION, Output
 from ottla.app.queues.jobs import Job, retry_topic
 from ottla.app.runner import Services
 from ottla.app.sender import Sender

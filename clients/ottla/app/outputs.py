@@ -1,0 +1,94 @@
+"""The records that handlers send, from the call to the producer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
+from typing import Final, TypeAlias, overload
+
+from confluent_kafka import Message
+
+from ottla.app.records import HeaderList
+
+Source: TypeAlias = "Message | list[Message]"
+Output: TypeAlias = tuple[Source, str, bytes | None, bytes | None, HeaderList | None, int]
+"""Source, topic, value, key, headers, partition."""
+Envelope: TypeAlias = tuple[str, HeaderList | None, int]
+"""Topic, headers, partition. The usual answers of a listener share one."""
+
+ANY_PARTITION: Final = -1
+
+
+class Outputs(Sequence[Output]):
+    """Outputs in their order, as four columns, so that a usual answer needs no object of its own.
+
+    Reading an item makes the rows, once: each row then keeps its identity. Add nothing after that.
+    """
+
+    def __init__(self) -> None:
+        self.sources: list[Source] = []
+        self.envelopes: list[Envelope] = []
+        self.values: list[bytes | None] = []
+        self.keys: list[bytes | None] = []
+
+    def add(self, rows: Iterable[Output]) -> None:
+        for source, topic, value, key, headers, partition in rows:
+            self.sources.append(source)
+            self.envelopes.append((topic, headers, partition))
+            self.values.append(value)
+            self.keys.append(key)
+
+    def extend(self, other: Outputs) -> None:
+        self.sources += other.sources
+        self.envelopes += other.envelopes
+        self.values += other.values
+        self.keys += other.keys
+
+    def take_before(self, last: Message) -> Outputs:
+        """Remove the outputs of the records before `last`, while a thread may add its outputs."""
+        count = sum(source is not last for source in self.sources[:])
+        taken = Outputs()
+        taken.sources, taken.envelopes = self.sources[:count], self.envelopes[:count]
+        taken.values, taken.keys = self.values[:count], self.keys[:count]
+        del self.sources[:count], self.envelopes[:count], self.values[:count], self.keys[:count]
+        return taken
+
+    def discard(self, row_ids: set[int]) -> None:
+        """Remove the rows with these identities."""
+        self._rows = [row for row in self._rows if id(row) not in row_ids]
+        self.sources, self.envelopes, self.values, self.keys = [], [], [], []
+        self.add(self._rows)
+
+    def plain_topic(self) -> str | None:
+        """The topic, if all outputs have the same one, and none has headers or a partition."""
+        if not self.envelopes or self.envelopes.count(self.envelopes[0]) < len(self.envelopes):
+            return None
+        topic, headers, partition = self.envelopes[0]
+        return None if headers or partition != ANY_PARTITION else topic
+
+    def __len__(self) -> int:
+        return len(self.sources)
+
+    def __iter__(self) -> Iterator[Output]:
+        return iter(self._rows)
+
+    @overload
+    def __getitem__(self, index: int) -> Output: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[Output]: ...
+    def __getitem__(self, index: int | slice) -> Output | list[Output]:
+        return self._rows[index]
+
+    @cached_property
+    def _rows(self) -> list[Output]:
+        columns = zip(self.sources, self.envelopes, self.values, self.keys, strict=True)
+        return [
+            (source, topic, value, key, headers, partition)
+            for source, (topic, headers, partition), value, key in columns
+        ]
+
+
+def sources_of(output: Output) -> Sequence[Message]:
+    """The records whose call produced the output."""
+    source = output[0]
+    return source if isinstance(source, list) else [source]
