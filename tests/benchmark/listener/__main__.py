@@ -9,7 +9,7 @@ from importlib.metadata import version
 
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
-from tests.benchmark.listener.programs import LOOP, PROGRAMS
+from tests.benchmark.listener.programs import LOOP, POLL_LOOP, PROGRAMS
 from tests.benchmark.listener.sampling import fill, measure
 from tests.benchmark.listener.table import table
 from tests.benchmark.listener.work import Job
@@ -22,10 +22,11 @@ _SETTINGS = {"group.initial.rebalance.delay.ms": 0, "offsets.topic.num.partition
 def main() -> None:
     parser = argparse.ArgumentParser(prog="make bench-listener")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--only", default="", help="the loop, and programs with this in their name")
+    parser.add_argument("--only", default="", help="the loops, and programs with this in the name")
     arguments = parser.parse_args()
-    programs = [one for one in PROGRAMS if one.name == LOOP or arguments.only in one.name]
-    if arguments.rounds < 1 or all(one.name == LOOP for one in programs):
+    loops = (LOOP, POLL_LOOP)
+    programs = [one for one in PROGRAMS if one.name in loops or arguments.only in one.name]
+    if arguments.rounds < 1 or all(one.name in loops for one in programs):
         parser.error("nothing to compare; try ROUNDS=1 ONLY=listener")
     began_at, load = time.monotonic(), os.getloadavg()[0]
     with Cluster(1, settings=_SETTINGS) as cluster, Admin(cluster.bootstrap) as admin:

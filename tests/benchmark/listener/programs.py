@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaException, Producer
@@ -16,8 +17,11 @@ from ottla.app.engine.outbox import COMMIT_SECONDS
 from tests.benchmark.listener.work import INPUT, MODELS, Job, OrderModel, handler
 
 
-def loop(job: Job) -> None:
-    """At least once, written for speed. It has the listener's tuned settings of librdkafka."""
+def loop(job: Job, *, polls: bool = False) -> None:
+    """At least once, written for speed. It has the listener's tuned settings of librdkafka.
+
+    With `polls`, it receives each record from `poll`, as the examples of confluent-kafka do.
+    """
     connection = Connection(job.group, job.bootstrap, {})
     consumer = Consumer(connection.consumer(job.group) | {"enable.auto.offset.store": True})
     errors = []
@@ -28,8 +32,9 @@ def loop(job: Job) -> None:
     consumer.subscribe([INPUT])
     commit_at = 0.0
     while True:
+        polled = iter(partial(consumer.poll, 0.01), None)
         # Lists of over 700 records would start the garbage collector, and slow the loop.
-        for message in consumer.consume(500, 0.01):
+        for message in islice(polled, 500) if polls else consumer.consume(500, 0.01):
             if message.error():
                 raise KafkaException(message.error())
             invoice = bill(decode(message.value()))
@@ -91,8 +96,10 @@ class Program:
     is_at_least_once: bool = True
 
 
-LOOP = "confluent-kafka loop"
+LOOP = "loop with consume"
+POLL_LOOP = "loop with poll"
 PROGRAMS = (
+    Program(POLL_LOOP, "pydantic", partial(loop, polls=True)),
     Program("listener, async def", "pydantic", listener),
     Program(LOOP, "pydantic", loop),
     Program("listener, def, 8 workers", "pydantic", partial(listener, is_async=False, workers=8)),
@@ -106,7 +113,8 @@ PROGRAMS = (
         for flavour, client in (("confluent", "confluent-kafka"), ("kafka", "aiokafka"))
         for is_safe in (True, False)
     ),
+    Program(POLL_LOOP, "msgspec", partial(loop, polls=True)),
     Program("listener, async def", "msgspec", listener),
     Program(LOOP, "msgspec", loop),
 )
-"""A listener runs directly before or after the loop with which it is compared."""
+"""A listener runs directly before or after the loop with `consume`."""

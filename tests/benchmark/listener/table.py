@@ -2,27 +2,31 @@
 
 from statistics import median
 
-from tests.benchmark.listener.programs import LOOP, Program
+from tests.benchmark.listener.programs import LOOP, POLL_LOOP, Program
 from tests.benchmark.listener.sampling import Sample
 
 
 def table(task: str, samples: dict[Program, list[Sample]]) -> str:
     """Medians of the rounds. In both ratios, more is better."""
-    loops = {program.library: own for program, own in samples.items() if program.name == LOOP}
+    by_name = {(program.name, program.library): own for program, own in samples.items()}
     lines = [
-        f"| {task} | models | records/s | of the loop (range) | CPU µs/record | loop's CPU ÷ own |",
+        f"| {task} | models | records/s | CPU µs/record | ÷ {LOOP} (range) | ÷ {POLL_LOOP} |",
         "|---|---|--:|--:|--:|--:|",
     ]
     for program, own in samples.items():
-        pairs = list(zip(own, loops[program.library], strict=True))
-        speeds = [one.records_per_second / loop.records_per_second for one, loop in pairs]
+        speeds = _ratios(own, by_name[LOOP, program.library])
         cells = (
             program.name,
             program.library,
             f"{median(one.records_per_second for one in own):,.0f}",
-            f"{median(speeds):.3f} ({min(speeds):.3f} to {max(speeds):.3f})",
             f"{median(one.cpu_microseconds for one in own):.2f}",
-            f"{median(loop.cpu_microseconds / one.cpu_microseconds for one, loop in pairs):.3f}",
+            f"{median(speeds):.3f} ({min(speeds):.3f} to {max(speeds):.3f})",
+            f"{median(_ratios(own, by_name[POLL_LOOP, program.library])):.3f}",
         )
         lines.append(f"| {' | '.join(cells)} |")
     return "\n".join(lines)
+
+
+def _ratios(own: list[Sample], loop: list[Sample]) -> list[float]:
+    pairs = zip(own, loop, strict=True)
+    return [one.records_per_second / other.records_per_second for one, other in pairs]
