@@ -206,11 +206,13 @@ def test_an_isolated_leader_and_controller_is_replaced_and_hears_nothing(cluster
         until(lambda: is_written() or cluster.leader(topic, 0) != alone)
         assert {seen_by(cluster, node, topic).leader_id for node in others} != {alone}
         assert active_controller(cluster.address(others[0]), cluster.security) != alone
-        assert seen_by(cluster, alone, topic).leader_id == alone
+        outdated = seen_by(cluster, alone, topic)
+        assert outdated.leader_id == alone
         cluster.heal()
         until(is_written)
     check_nothing_lost(cluster, topic, producer.ledger)
-    until(lambda: seen_by(cluster, alone, topic).leader_id != alone)
+    # The node is the preferred replica, so it may lead again at any moment.
+    until(lambda: seen_by(cluster, alone, topic).leader_epoch > outdated.leader_epoch)
 
 
 def test_faults_reach_a_node_that_is_paused_or_starts_later(cluster):
