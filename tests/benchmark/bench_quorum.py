@@ -15,7 +15,6 @@ import queue
 import resource
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -28,6 +27,7 @@ from controller.quorum.bootstrap import format_voter
 from controller.quorum.metadata_log import Leadership, NotLeader, ProposalLost
 from controller.quorum.raft_log import RaftMetadataLog
 from ottla.core.addresses import Address
+from ottla.local.ports import free_ports
 from storage.vfs import OsVfs
 
 COMMAND = b"x" * 200
@@ -243,15 +243,7 @@ def cost(process: Process) -> dict[str, float]:
 
 
 def prepare(folder: Path, count: int) -> dict[int, tuple[str, int]]:
-    sockets = [socket.socket() for _ in range(count)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    addresses = {
-        voter_id: ("127.0.0.1", int(one.getsockname()[1]))
-        for voter_id, one in enumerate(sockets, start=1)
-    }
-    for one in sockets:
-        one.close()
+    addresses = {n: ("127.0.0.1", port) for n, port in enumerate(free_ports(count), start=1)}
     for voter_id in addresses:
         format_voter(str(folder / str(voter_id)), "bench", voter_id, addresses)
     return addresses

@@ -80,7 +80,7 @@ def roll(local: LocalCluster, admin: Admin, settings: dict[str, str]) -> None:
 
 
 def test_an_open_cluster_becomes_secure_without_a_failed_send(tmp_path: Path) -> None:
-    port = int(first_port(3)) // 10 * 10 + 1  # so that a setting can name it with {node.id}
+    port = int(first_port(3, also_at=SECURE_PORT_DISTANCE))
     plan = ClusterPlan(CLUSTER_ID, plan_ports(3, port))
     local = LocalCluster.create(tmp_path / "cluster", plan)
     certs = tmp_path / "certs"

@@ -134,7 +134,8 @@ def test_logs_are_shown_by_node_and_followed(one: User) -> None:
             following.kill()
 
 
-ELSEWHERE = ["--data", "new", "--port", first_port(3)]
+FREE_PORT = "<a port that is free when the test runs>"
+ELSEWHERE = ["--data", "new", "--port", FREE_PORT]
 
 
 @pytest.mark.parametrize(
@@ -167,7 +168,7 @@ def test_bad_input_gets_a_sentence(
     one: User, arguments: list[str], code: int, sentence: str
 ) -> None:
     one.environment["COLUMNS"] = "400"
-    done = one.ottla(*arguments)
+    done = one.ottla(*(first_port(3) if word == FREE_PORT else word for word in arguments))
     assert done.code == code, done
     said = " ".join((done.error + done.output).replace("│", " ").split())
     assert sentence in said

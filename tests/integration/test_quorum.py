@@ -21,6 +21,7 @@ from controller.quorum.voter_set import VoterNode, VoterSet
 from controller.refusal_log import WARNINGS_MAX
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.local.ports import free_ports
 from storage.vfs import OsVfs
 from tests.support.certificates import Authority
 from tests.support.raft_simulation import History
@@ -158,13 +159,7 @@ class Voters:
 
 
 def _free_addresses(count: int) -> list[Address]:
-    sockets = [socket.socket() for _ in range(count)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    addresses = [Address("127.0.0.1", one.getsockname()[1]) for one in sockets]
-    for one in sockets:
-        one.close()
-    return addresses
+    return [Address("127.0.0.1", port) for port in free_ports(count)]
 
 
 @asynccontextmanager

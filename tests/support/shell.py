@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from ottla.local.plan import plan_ports
-from ottla.local.ports import port_is_free
+from ottla.local.ports import claim_ports
 from ottla.local.processes import process_started
 
 OTTLA = str(Path(sys.executable).with_name("ottla"))
@@ -70,13 +70,18 @@ class User:
         return {node: pid for node, pid, _ in state["processes"]}
 
 
-def first_port(brokers: int) -> str:
-    """A port for --port whose neighbours, and those between the nodes, are free as well."""
+def first_port(brokers: int, *, also_at: int = 0) -> str:
+    """A port for --port whose neighbours, and those between the nodes, are free as well.
+
+    Call this right before the nodes start. `also_at` is the distance of a second client listener.
+    With it, the port ends in 1, so that a setting can name both listeners with {node.id}.
+    """
     chooser = random.SystemRandom()
     for _ in range(1000):
-        port = chooser.randint(10_000, 12_000)
+        port = chooser.randrange(10_001, 12_000, 10 if also_at else 1)
         nodes = plan_ports(brokers, port)
-        if all(port_is_free(each) for node in nodes for each in node.ports):
+        ports = {each for node in nodes for each in (*node.ports, node.client_port + also_at)}
+        if claim_ports(sorted(ports)):
             return str(port)
     raise AssertionError("no free ports")
 

@@ -22,7 +22,7 @@ class OttlaSystem(System):
 
     def __init__(self, folder: Path, more_settings: dict[str, int] | None = None) -> None:
         self._folder = folder
-        port = int(first_port(len(NODES))) // 10 * 10  # a setting can name it with {node.id}
+        port = int(first_port(len(NODES), also_at=TLS_PORT_DISTANCE)) - 1
         tls_port = port + TLS_PORT_DISTANCE
         certificates = folder.with_name(f"{folder.name}-certificates")
         certificates.mkdir()

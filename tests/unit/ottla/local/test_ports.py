@@ -1,12 +1,18 @@
 import socket
 
-from ottla.local.ports import free_ports, port_is_free
+from ottla.local.ports import claim_ports, free_ports, port_is_free
 
 
 def test_free_ports_are_different_and_free() -> None:
     ports = free_ports(9)
     assert len(set(ports)) == 9
     assert all(port_is_free(port) for port in ports)
+
+
+def test_a_port_is_not_returned_again_although_nothing_listens_on_it() -> None:
+    ports = [port for _ in range(100) for port in free_ports(12)]
+    assert len(set(ports)) == len(ports)
+    assert not claim_ports(ports[:1])
 
 
 def test_a_port_that_somebody_listens_on_is_not_free() -> None:
