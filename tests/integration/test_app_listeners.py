@@ -43,3 +43,33 @@ def test_no_offset_is_committed_before_its_answer_is_acknowledged(cluster, exact
 
     asyncio.run(run())
     assert scene.numbers(scene.out) == [0, 1, 2]
+
+
+@pytest.mark.parametrize("exactly_once", [False, True])
+def test_transactions_continue_after_every_broker_was_down(exactly_once):
+    """The outage makes librdkafka's next `send_offsets_to_transaction` wait forever."""
+    with Cluster(1) as cluster:
+        scene = Scene(cluster.client_config, "outage")
+        scene.fill([("k", 0), ("k", "undecodable")])
+        app, seen = scene.app({"transaction.timeout.ms": 2000}), []
+
+        @app.listener(scene.name, to=scene.out, exactly_once=exactly_once)
+        async def handle(n: int):
+            seen.append(n)
+            return n
+
+        async def run():
+            async with app:
+                await until(lambda: scene.committed() == 2)
+                cluster.kill(1)
+                await asyncio.to_thread(cluster.start, 1)
+                await app.send(scene.name, b"undecodable too", key="k")
+                await app.send(scene.name, 1, key="k")
+                await until(lambda: scene.committed() == 4)
+
+        asyncio.run(run())
+        assert scene.numbers(scene.out) == seen == [0, 1]
+        assert [one.value() for one in scene.read(scene.dlt)] == [
+            b"undecodable",
+            b"undecodable too",
+        ]

@@ -9,6 +9,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future, wait
 from operator import length_hint
 from typing import Any, Final
 
@@ -22,10 +23,16 @@ TRANSACTION_TIMEOUT_MS: Final = 10_000
 _TRANSACTION_LOG: Final = "__transaction_state"
 _WAIT_SECONDS: Final = 0.1
 _STEP_SECONDS: Final = 2.0
+_STALL_SECONDS: Final = 1.0
+"""How long librdkafka may exceed a time-out before its producer is replaced."""
 
 
 class Abandoned(OttlaError):
     """The session ended while a write was in progress."""
+
+
+class Stalled(OttlaError):
+    """The producer is unusable. Its transaction is not committed, and its successor aborts it."""
 
 
 class Undelivered(OttlaError):
@@ -49,12 +56,14 @@ class Outlet:
         # A record that expires lets later ones of its key overtake it.
         for name in ("message.timeout.ms", "delivery.timeout.ms"):
             settings.pop(name, None)
+        self._offsets_seconds = TRANSACTION_TIMEOUT_MS / 1000
         if transactional_id is None:
             settings["message.timeout.ms"] = 0
         else:
             settings["transactional.id"] = transactional_id
             timeout_ms = int(settings.setdefault("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS))
             settings["socket.timeout.ms"] = min(int(settings["socket.timeout.ms"]), timeout_ms)
+            self._offsets_seconds = min(self._offsets_seconds, timeout_ms / 1000)
         failures: list[tuple[KafkaError, Message]] = []
         settings["on_delivery"] = lambda error, message: failures.append((error, message))
         self._failures = failures
@@ -94,11 +103,8 @@ class Outlet:
         self._is_in_transaction = True
 
     def commit(self, offsets: list[TopicPartition], group_metadata: object) -> None:
-        self._repeat(
-            lambda _: self._producer.send_offsets_to_transaction(
-                offsets, group_metadata, TRANSACTION_TIMEOUT_MS / 1000
-            )
-        )
+        """Raises KafkaException or Stalled."""
+        self._repeat(lambda _: self._send_offsets(offsets, group_metadata))
         self._repeat(self._producer.commit_transaction)
         self._is_in_transaction = False
 
@@ -157,6 +163,23 @@ class Outlet:
             return len(outputs) - length_hint(values) - 1
         return len(outputs)
 
+    def _send_offsets(self, offsets: list[TopicPartition], group_metadata: object) -> None:
+        """Call librdkafka on a thread that can be left behind.
+
+        After brokers restart, librdkafka 2.16 can wait for a coordinator whose connection it has
+        discarded, and ignores the time-out (its issues 5456 and 5511). Such a call returns when
+        another connection of the producer changes. Until then, the thread keeps the producer.
+        """
+        result: Future[None] = Future()
+        arguments = result, self._producer, offsets, group_metadata, self._offsets_seconds
+        threading.Thread(target=_send, args=arguments, name="ottla-offsets", daemon=True).start()
+        deadline = time.monotonic() + self._offsets_seconds + _STALL_SECONDS
+        while not wait([result], _STALL_SECONDS).done:
+            self._check()
+            if time.monotonic() > deadline:
+                raise Stalled("the producer does not reach the coordinator of the group")
+        result.result()
+
     def _flush(self) -> None:
         while self._producer.flush(_WAIT_SECONDS):
             self._check()
@@ -175,3 +198,12 @@ class Outlet:
     def _check(self) -> None:
         if self._abandoned.is_set():
             raise Abandoned("the listener stopped before the cluster responded")
+
+
+def _send(result: Future[None], producer: Producer, *arguments: Any) -> None:
+    try:
+        producer.send_offsets_to_transaction(*arguments)
+    except Exception as error:
+        result.set_exception(error)
+    else:
+        result.set_result(None)

@@ -26,7 +26,7 @@ from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.lane import Partition
 from ottla.app.engine.member import Member, MembershipLost
-from ottla.app.engine.outlet import Abandoned, Outlet, Undelivered
+from ottla.app.engine.outlet import Abandoned, Outlet, Stalled, Undelivered
 from ottla.app.errors import SendError, describe
 from ottla.app.failures import dead_letter, report_failure, smaller
 from ottla.app.listener import Listener
@@ -129,10 +129,10 @@ class Writer:
                 parts = self._after_refusal(parts, 0, error, wave)
 
     def _transact(self, answers: list[Sequence[Output]], wave: Wave, member: Member) -> None:
-        outlet = self._outlet(transactional=True)
         parts = [part for part in (*answers, list(wave.dead_letters)) if part]
         while True:
             self._create_topics(wave)
+            outlet = self._outlet(transactional=True)
             outlet.begin()
             written = 0
             try:
@@ -147,6 +147,10 @@ class Writer:
                 known = len(wave.dead_letters)
                 parts = self._after_refusal(parts, written, error, wave)
                 parts += [[letter] for letter in wave.dead_letters[known:]]
+            except Stalled as error:
+                self._outlets.pop(True).close()
+                self._back_off(str(error))
+                self._await_coordinator(_COORDINATOR_SECONDS_MAX)
             except MembershipLost:
                 outlet.abort()
                 raise
