@@ -51,13 +51,13 @@ generate: $(READY) ## Write the code and the pages of docs/ that are made from o
 	@PYTHONPATH=. $(BIN)/python -m docs.generator
 
 .PHONY: package
-package: $(READY) ## Build wheels, source archives and the image, and try them outside the checkout
+package: $(READY) ## Build wheels, source archives and the image, and try them outside the checkout; SHORT=1
 	rm -rf dist
 	$(BIN)/python -m build -o dist clients
 	$(BIN)/python -m build -o dist .
 	@if docker info >/dev/null 2>&1; then docker build -f deploy/Dockerfile -t ottla:$$($(BIN)/python -c 'import ottla; print(ottla.__version__)') .; \
 	else echo "No Docker engine answers: the image is left out."; fi
-	$(BIN)/python -m pytest -m package tests/package
+	$(BIN)/python -m pytest -m "package$(UNLESS_SHORT)" tests/package
 
 .PHONY: version
 version: ## Set the version wherever it stands: NEW=0.3.0
@@ -66,11 +66,12 @@ version: ## Set the version wherever it stands: NEW=0.3.0
 	sed -i 's/newTag: .*/newTag: $(NEW)/' deploy/kubernetes/base/kustomization.yaml
 
 PLAIN := not root and not apache_kafka and not compose and not browser and not package and not released
+PURE := tests/unit tests/property tests/simulation
 # Two runs side by side: those that wait for processes and clients, and those that only compute.
 test: $(READY) ## All tests that need neither root nor packages of the system
-	@pure="tests/unit tests/property tests/simulation"; log=$$(mktemp); \
-	nice $(BIN)/python -m pytest -m "$(PLAIN)" $$pure >"$$log" 2>&1 & \
-	$(BIN)/python -m pytest -m "$(PLAIN)" tests $$(printf -- '--ignore %s ' $$pure) -p no:cacheprovider; \
+	@log=$$(mktemp); \
+	nice $(BIN)/python -m pytest -m "$(PLAIN)" $(PURE) >"$$log" 2>&1 & \
+	$(BIN)/python -m pytest -m "$(PLAIN)" tests $(addprefix --ignore ,$(PURE)) -p no:cacheprovider; \
 	real=$$?; wait $$!; pure=$$?; cat "$$log"; rm -f "$$log"; exit $$((real | pure))
 
 # Without logging: pytest would keep every line of 10,000 examples, and the tracebacks in them.
@@ -82,7 +83,7 @@ property-long: $(READY) ## Property tests with 10,000 examples a machine; TESTS=
 UNLESS_SHORT = $(if $(SHORT), and not long)
 faults: $(READY) ## The tests that break real disks and networks; as root; SHORT=1
 	@test "$$(id -u)" = 0 || { echo "make faults mounts file systems and makes network namespaces: run it as root"; exit 1; }
-	$(BIN)/python -m pytest -m "root$(UNLESS_SHORT)" tests
+	$(BIN)/python -m pytest -m "root$(UNLESS_SHORT)" tests $(addprefix --ignore ,$(PURE))
 
 .PHONY: browser
 browser: $(READY) ## Use the console in headless Chromium; SCREENSHOTS=1 renews those of docs/; needs chromium

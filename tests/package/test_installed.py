@@ -61,8 +61,12 @@ def pythons():
 
 
 PYTHONS = pythons()
-NEWEST = list(PYTHONS)[-1]
-INSTALLS = [*((version, "wheels") for version in list(PYTHONS)[:-1] or PYTHONS), (NEWEST, "readme")]
+OLDEST, NEWEST = next(iter(PYTHONS)), list(PYTHONS)[-1]
+INSTALLS = [
+    (OLDEST, "wheels"),
+    *(pytest.param((version, "wheels"), marks=pytest.mark.long) for version in list(PYTHONS)[1:-1]),
+    (NEWEST, "readme"),
+]
 
 
 def requirements(source):
@@ -125,7 +129,7 @@ def test_the_application_of_the_readme_works_or_names_the_missing_extra(project,
 
 
 def test_the_command_line_works(project):
-    port = ("--port", "11092")
+    port = ("--port", first_port(1))
     project("ottla", "up", "--brokers", "1", "--detach", *port)
     try:
         project("ottla", "produce", "orders", stdin="hello\n")
