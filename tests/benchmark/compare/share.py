@@ -44,6 +44,12 @@ _SECONDS, _SETTLING_SECONDS = 5, 1
 _TRIES = 3
 _PATIENCE_SECONDS = 60.0
 _STATE_TOPIC = "__share_group_state"
+_GROUP_SETTINGS = {
+    # Otherwise the group would skip the records that are sent while it forms.
+    "share.auto.offset.reset": "earliest",
+    # A paused consumer prefetches records. Their locks must outlast the sending of the backlog.
+    "share.record.lock.duration.ms": "60000",
+}
 
 Load = Callable[[str], dict[str, Any]]
 """Runs one command of ShareLoad.java, and returns its result."""
@@ -51,7 +57,7 @@ Load = Callable[[str], dict[str, Any]]
 
 def run(session: Session) -> None:
     topic = session.new_topic()
-    _start_at_earliest(session.bootstrap, topic)
+    _configure_group(session.bootstrap, topic)
     with _clients(session.bootstrap, topic) as load:
         for _ in until(_PATIENCE_SECONDS, "some consumers receive no records"):
             if load(f"steady {RATE} {RATE} {RATE}")["consumers"] == CONSUMERS:
@@ -112,13 +118,13 @@ def _latency(session: Session, load: Load, rate: int) -> int:
     return int(found["redelivered"])
 
 
-def _start_at_earliest(bootstrap: str, group: str) -> None:
-    """Otherwise the group would skip the records that are sent while it forms."""
+def _configure_group(bootstrap: str, group: str) -> None:
     admin = AdminClient({"bootstrap.servers": bootstrap, **QUIET})
-    entry = ConfigEntry(
-        "share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET
-    )
-    resource = ConfigResource("group", group, incremental_configs=[entry])
+    entries = [
+        ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
+        for name, value in _GROUP_SETTINGS.items()
+    ]
+    resource = ConfigResource("group", group, incremental_configs=entries)
     admin.incremental_alter_configs([resource])[resource].result(_PATIENCE_SECONDS)
 
 
