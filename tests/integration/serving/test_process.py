@@ -106,6 +106,23 @@ def test_a_handler_that_never_ends_cannot_prevent_the_exit(start, cluster, sourc
     assert finished(cluster) == 0
 
 
+def test_native_code_that_keeps_the_gil_cannot_prevent_the_exit(start):
+    freezes = """
+import ctypes
+from ottla.app.serving import process
+process.CLOSE_SECONDS_MAX = 1.0
+def freeze(entry):
+    return "is stopping" not in entry.msg or ctypes.PyDLL(None).sleep(600)
+process.logger.addFilter(freeze)
+"""
+    terminal = start("--stop-timeout", "0", source=SOURCE + freezes)
+    terminal.wait_for("is running")
+    terminal.process.terminate()
+
+    assert terminal.rest() == 1, terminal.output
+    assert "in freeze" in terminal.output
+
+
 def test_a_signal_during_the_start_has_the_same_bound_and_exit_code(start):
     never_joins = """
 from ottla.app.engine import group_runner, session

@@ -171,8 +171,12 @@ class Outlet:
         another connection of the producer changes. Until then, the thread keeps the producer.
         """
         result: Future[None] = Future()
-        arguments = result, self._producer, offsets, group_metadata, self._offsets_seconds
-        threading.Thread(target=_send, args=arguments, name="ottla-offsets", daemon=True).start()
+        threading.Thread(
+            target=_send,
+            args=(result, self._producer, offsets, group_metadata, self._offsets_seconds),
+            name="ottla-offsets",
+            daemon=True,
+        ).start()
         deadline = time.monotonic() + self._offsets_seconds + _STALL_SECONDS
         while not wait([result], _STALL_SECONDS).done:
             self._check()
@@ -204,6 +208,6 @@ def _send(result: Future[None], producer: Producer, *arguments: Any) -> None:
     try:
         producer.send_offsets_to_transaction(*arguments)
     except Exception as error:
-        result.set_exception(error)
+        result.set_exception(error.with_traceback(None))  # this frame would keep the producer
     else:
         result.set_result(None)

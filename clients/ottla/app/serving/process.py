@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import faulthandler
 import logging
 import os
 import signal
@@ -28,6 +29,8 @@ CLOSE_SECONDS_MAX: Final = 8.0
 """For the last commit and the exit. With the default time-out, a stop fits Kubernetes' 30 s."""
 STOP_SECONDS_MAX: Final = 86_400
 _EXIT_SECONDS_MAX: Final = 1.0
+_FROZEN_SECONDS: Final = 1.5
+_STDERR: Final = 2
 _HEALTH_SECONDS: Final = 0.5
 
 
@@ -117,6 +120,7 @@ class _Stop:
                 signal.signal(number, handler or signal.SIG_DFL)
             if self._deadline is not None:
                 self._deadline.cancel()
+                faulthandler.cancel_dump_traceback_later()
 
     @contextlib.contextmanager
     def cancelling(self) -> Iterator[None]:
@@ -147,6 +151,9 @@ class _Stop:
             return
         self._is_requested = True
         self._deadline = _after(self._seconds_max, lambda: _exit(UNFINISHED, "the stop timed out"))
+        # Native code that blocks with the GIL stops every Python thread, but not this timer.
+        last_seconds = self._seconds_max + _FROZEN_SECONDS
+        faulthandler.dump_traceback_later(last_seconds, exit=True, file=_STDERR)
         if self._task is not None:
             self._task.get_loop().call_soon_threadsafe(self._cancel)
 
