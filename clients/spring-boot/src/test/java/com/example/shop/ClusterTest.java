@@ -13,6 +13,7 @@ import org.springframework.context.annotation.Import;
 import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 import org.springframework.kafka.core.ConsumerFactory;
 import org.springframework.kafka.core.KafkaTemplate;
+import org.springframework.kafka.listener.ConcurrentMessageListenerContainer;
 import org.springframework.kafka.listener.MessageListenerContainer;
 
 /** The whole shop against the cluster that spring.kafka.… describes; one shop for all tests. */
@@ -34,6 +35,15 @@ abstract class ClusterTest {
     @BeforeEach
     void everyPartitionHasItsConsumer() {
         within(60).until(() -> assigned("inventory") == 3 && assigned("notification") == 3);
+        // Spring counts attempts for each consumer, so a late rebalance would restart the count.
+        var inventory =
+                (ConcurrentMessageListenerContainer<?, ?>) listeners.getListenerContainer("inventory");
+        within(60).until(() -> inventory.getContainers().stream().allMatch(ClusterTest::hasOnePartition));
+    }
+
+    private static boolean hasOnePartition(MessageListenerContainer consumer) {
+        var partitions = consumer.getAssignedPartitions();
+        return partitions != null && partitions.size() == 1;
     }
 
     private int assigned(String listener) {
