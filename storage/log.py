@@ -301,8 +301,9 @@ class Log:
             self._append_checked(batches, checked)
             if not self.directory.writer.is_running:
                 self._submit()
-        finally:  # no change unless `_begin_with` began the log anew
-            self.advance_log_start(min(start_offset, self.log_end_offset))
+        finally:
+            if is_empty:  # `_begin_with` may have begun the log anew
+                self.advance_log_start(min(start_offset, self.log_end_offset))
 
     def _append_checked(
         self, batches: memoryview, checked: list[tuple[int, BatchHeader, Marker | None]]

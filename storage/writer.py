@@ -22,7 +22,7 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection
 from functools import partial
 from io import FileIO
 from queue import SimpleQueue
@@ -152,7 +152,9 @@ class DelayMeter:
 
     def end(self) -> None:
         """May be called in any thread."""
-        self._longest_ms, self._began = max(self._longest_ms, self.running_ms), None
+        if (running_ms := self.running_ms) > self._longest_ms:
+            self._longest_ms = running_ms
+        self._began = None
 
     @property
     def running_ms(self) -> int:
@@ -173,8 +175,8 @@ class _Rounds(Generic[T]):
         self,
         worker: Worker,
         clock: Clock,
-        work: Callable[[Sequence[T]], object],
-        done: Callable[[Sequence[T]], object],
+        work: Callable[[Collection[T]], object],
+        done: Callable[[Collection[T]], object],
         crashed: asyncio.Future[None],
     ) -> None:
         self.is_busy = False
@@ -187,6 +189,7 @@ class _Rounds(Generic[T]):
         self._crashed = crashed
         self._error: Exception | None = None
         self._waiting: dict[T, None] = {}
+        self._running: Collection[T] = ()
         self._added = 0
         """Calls of `add` in this turn of the loop."""
         self._is_crowded = False
@@ -198,10 +201,12 @@ class _Rounds(Generic[T]):
             self._loop.call_soon(self._end_turn)  # the rest of this turn may add more
         self._added += 1
 
-    def start_if_alone(self) -> None:
+    def start_if_alone(self) -> bool:
         """Begin the round at once, unless more items are likely to come in this turn."""
-        if self._added == 1 and not self._is_crowded:
-            self._start_waiting()
+        if self._added != 1 or self._is_crowded or self.is_busy or not self._waiting:
+            return False
+        self.start()
+        return True
 
     def _end_turn(self) -> None:
         self._added, self._is_crowded = 0, self._added > 1
@@ -214,18 +219,19 @@ class _Rounds(Generic[T]):
     def start(self) -> None:
         """Begin a round, even an empty one."""
         if not self._crashed.done():
-            items, self._waiting, self.is_busy = [*self._waiting], {}, True
+            self._running, self._waiting, self.is_busy = self._waiting, {}, True
             self.meter.begin(self._clock)
-            self._worker.start(partial(self._run, items), partial(self._finish, items))
+            self._worker.start(self._run, self._finish)
 
-    def _run(self, items: Sequence[T]) -> None:
+    def _run(self) -> None:
         try:
-            self._work(items)
+            self._work(self._running)
         except Exception as error:
             self._error = error
         self.meter.end()
 
-    def _finish(self, items: Sequence[T]) -> None:
+    def _finish(self) -> None:
+        items, self._running = self._running, ()
         if self._crashed.done():
             return
         try:
@@ -336,19 +342,19 @@ class DirectoryWriter:
         else:
             (self._small if writes.is_brief else self._large).add(log)
 
-    def write_if_alone(self) -> None:
-        """Write a lone small append now, instead of in the next turn of the loop.
+    def write_if_alone(self) -> bool:
+        """Write a lone small append now, instead of in the next turn of the loop; whether it was
+        one.
 
         `note_written` may be called before this returns, so the append must be complete.
         """
-        if self.is_running:
-            self._small.start_if_alone()
+        return self.is_running and self._small.start_if_alone()
 
-    def _small_finished(self, logs: Sequence[Written]) -> None:
+    def _small_finished(self, logs: Collection[Written]) -> None:
         self._responded.set()
         self._finished(logs)
 
-    def _finished(self, logs: Sequence[Written]) -> None:
+    def _finished(self, logs: Collection[Written]) -> None:
         for log in logs:
             writes = log.writes
             left = writes.appended_bytes - writes.done_bytes
@@ -368,7 +374,7 @@ class DirectoryWriter:
             self._progress.set()
 
 
-def _append_small(probe: Callable[[], object], logs: Sequence[Written]) -> None:
+def _append_small(probe: Callable[[], object], logs: Collection[Written]) -> None:
     if not logs:
         probe()
     for log in logs:
@@ -376,17 +382,17 @@ def _append_small(probe: Callable[[], object], logs: Sequence[Written]) -> None:
             log.writes.run(ROUND_BYTES_MAX)
 
 
-def _append_large(logs: Sequence[Written]) -> None:
+def _append_large(logs: Collection[Written]) -> None:
     for log in logs:
         log.writes.run(ROUND_BYTES_MAX)
 
 
-def _change(logs: Sequence[Written]) -> None:
+def _change(logs: Collection[Written]) -> None:
     for log in logs:
         log.writes.run()
 
 
-def _write_back(files: Sequence[QueuedFile]) -> None:
+def _write_back(files: Collection[QueuedFile]) -> None:
     for file in files:
         with contextlib.suppress(OSError):  # it is only advice; a sync reports the errors
             file.start_write_back()

@@ -4,22 +4,41 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from typing import TypeAlias
 
 from broker.replication.partition_machine import PartitionMachine
 from ottla.core.errors import ErrorCode, ProtocolError
 
+OnDone: TypeAlias = Callable[[asyncio.Future[None]], object]
+
 
 class _Wait(asyncio.Future[None]):
-    """Reports its cancellation. A done callback would cost every commit a call by the loop."""
+    """Reports its end by plain calls. A done callback would cost each commit a turn of the loop."""
 
-    __slots__ = ("owner", "waiter")
+    __slots__ = ("on_done", "owner", "waiter")
+    on_done: OnDone | None
     owner: CommitFutures
     waiter: int
 
     def cancel(self, msg: object = None) -> bool:
-        if not self.done():
-            self.owner.forget(self.waiter)
-        return super().cancel(msg)
+        if self.done():
+            return False
+        self.owner.forget(self.waiter)
+        super().cancel(msg)
+        if self.on_done is not None:
+            self.on_done(self)
+        return True
+
+
+def call_when_done(future: asyncio.Future[None], on_done: OnDone) -> None:
+    """Like `add_done_callback`, but a future of this module calls in the turn in which it ends.
+
+    That is in the middle of the replica's effects, so `on_done` must not use the replica or raise.
+    """
+    if isinstance(future, _Wait) and not future.done():
+        future.on_done = on_done
+    else:
+        future.add_done_callback(on_done)
 
 
 class CommitFutures:
@@ -30,7 +49,7 @@ class CommitFutures:
     def __init__(self, machine: PartitionMachine) -> None:
         self._machine = machine
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._futures: dict[int, asyncio.Future[None]] = {}
+        self._futures: dict[int, _Wait] = {}
 
     def __len__(self) -> int:
         return len(self._futures)
@@ -68,7 +87,7 @@ class CommitFutures:
             future.set_result(None)
             return future
         self._futures[waiter] = future
-        future.owner, future.waiter = self, waiter
+        future.owner, future.waiter, future.on_done = self, waiter, None
         return future
 
     def forget(self, waiter: int) -> None:
@@ -80,9 +99,13 @@ class CommitFutures:
             future = self._futures.pop(waiter, None)
             if future is not None and not future.done():
                 future.set_result(None)
+                if future.on_done is not None:
+                    future.on_done(future)
 
     def fail(self, waiters: tuple[int, ...], code: ErrorCode) -> None:
         for waiter in waiters:
             future = self._futures.pop(waiter, None)
             if future is not None and not future.done():
                 future.set_exception(ProtocolError(code))
+                if future.on_done is not None:
+                    future.on_done(future)

@@ -41,6 +41,10 @@ class Subscriber(Protocol):
         """The leader has written `size` more bytes."""
         ...
 
+    def flush(self) -> None:
+        """Send now, instead of at the end of this turn of the loop."""
+        ...
+
     def state_changed(self) -> None:
         """The high watermark or the log start offset moved."""
         ...
@@ -57,10 +61,10 @@ class Subscriber(Protocol):
 class ReplicaFeed:
     """The subscriptions of a partition, at most one per follower, and the bytes just appended."""
 
-    __slots__ = ("_tail", "_unwritten", "subscriptions")
+    __slots__ = ("_unwritten", "subscriptions", "tail")
 
     def __init__(self, budget: TailBudget) -> None:
-        self._tail = Tail(budget)
+        self.tail = Tail(budget)
         self._unwritten: list[tuple[int, int, bytes]] = []
         self.subscriptions: list[Subscriber] = []
 
@@ -78,7 +82,7 @@ class ReplicaFeed:
             return False
         self.subscriptions.remove(subscription)
         if not self.subscriptions:
-            self._tail.clear()
+            self.tail.clear()
         return True
 
     def appended(self, base_offset: int, next_offset: int, batch: bytes) -> None:
@@ -89,7 +93,7 @@ class ReplicaFeed:
     def written(self, end_offset: int) -> None:
         """Move the batches below `end_offset` to the tail, and wake the streams."""
         unwritten, size = self._unwritten, 0
-        is_kept = any(not subscription.catch_up for subscription in self.subscriptions)
+        is_kept = self._first_position() is not None
         count = 0
         for base_offset, next_offset, batch in unwritten:
             if next_offset > end_offset:
@@ -97,10 +101,14 @@ class ReplicaFeed:
             count += 1
             size += len(batch)
             if is_kept:
-                self._tail.append(base_offset, next_offset, batch)
+                self.tail.append(base_offset, next_offset, batch)
         del unwritten[:count]
         for subscription in self.subscriptions:
             subscription.appended(size)
+
+    def flush(self) -> None:
+        for subscription in [*self.subscriptions]:  # sending can end a subscription
+            subscription.flush()
 
     def state_changed(self) -> None:
         for subscription in self.subscriptions:
@@ -111,7 +119,7 @@ class ReplicaFeed:
             subscription.cancel(code)
         self.subscriptions.clear()
         self._unwritten.clear()
-        self._tail.clear()
+        self.tail.clear()
 
     def find(
         self, log: Log, position: int, bytes_max: int
@@ -124,21 +132,25 @@ class ReplicaFeed:
         end_offset = log.written_end_offset
         if position >= end_offset:
             return None
-        kept = self._tail.read(position, bytes_max)
+        kept = self.tail.read(position, bytes_max)
         if kept is not None:
             return kept
         return log.read(position, bytes_max, end_offset=end_offset, at_least_one=True)
 
     def sent(self) -> None:
-        """Positions moved: drop the bytes that every in-sync stream has sent.
-
-        A follower that catches up does not count: it would keep the tail from moving on.
-        """
-        first = min((s.position for s in self.subscriptions if not s.catch_up), default=None)
-        if first is None:
-            self._tail.clear()
+        """Positions moved: drop the bytes that every in-sync stream has sent."""
+        if (first := self._first_position()) is None:
+            self.tail.clear()
         else:
-            self._tail.release(first)
+            self.tail.release(first)
+
+    def _first_position(self) -> int | None:
+        """A follower that catches up does not count: it would keep the tail from moving on."""
+        first = None
+        for one in self.subscriptions:
+            if not one.catch_up and (first is None or one.position < first):
+                first = one.position
+        return first
 
 
 def next_offset_of(batches: Buffer) -> int:

@@ -56,8 +56,8 @@ class FollowerSession:
     the leader sends no more than its credit meanwhile, and others on the stream go on.
 
     `broker_epoch` gives the own registration; `wake` asks the shell to call
-    `next_message` soon. `requests` numbers what all streams to this leader ask, ascending;
-    `throttle` is one for all streams of this broker."""
+    `next_message` soon, and `flush` now. `requests` numbers what all streams to this leader ask,
+    ascending; `throttle` is one for all streams of this broker."""
 
     def __init__(
         self,
@@ -71,12 +71,16 @@ class FollowerSession:
         elsewhere: Callable[[Replica], None],
         throttle: Throttle,
         catch_up: bool = False,
+        flush: Callable[[], None] = lambda: None,
     ) -> None:
         self.leader_id = leader_id
         self._broker_epoch = broker_epoch
         self._settings = settings
         self._clock = clock
         self._wake = wake
+        self._flush = flush
+        self._lone: FollowedPartition | None = None
+        """Set while a write may end at once. No other acknowledgement is likely to follow it."""
         self._followed: dict[PartitionKey, FollowedPartition] = {}
         self._requests: dict[int, FollowedPartition] = {}
         self._streaming: dict[int, FollowedPartition] = {}
@@ -147,7 +151,8 @@ class FollowerSession:
                     self._elsewhere(followed.partition)
             elif kind in (frames.DIVERGING, frames.RESET, frames.REFUSED):
                 self._not_admitted(kind, number, body)
-        self._acknowledge()
+        if self._unacknowledged:
+            self._acknowledge()
         if self._unasked:
             self._ask_more()
         idle_ms = self._clock.now_ms() - self._sent_ms
@@ -175,7 +180,9 @@ class FollowerSession:
             self._throttle.take(len(batches), self._clock.now_ms())
         writer = partition.usable_log.directory.writer
         if writer.is_running:
+            self._lone = followed
             writer.write_if_alone()
+            self._lone = None
         else:
             self._note_progress(followed)
 
@@ -300,9 +307,13 @@ class FollowerSession:
         elif has_dropped:
             self._failed(followed, partition.usable_log.directory.free_space.error())
         elif followed.subscription is not None:
+            if followed is self._lone and not self._catch_up:
+                self._add_acknowledgement(followed, followed.subscription)
+                self._flush()
+            else:
+                self._note_progress(followed)
+                self._acknowledge()
             self._state(followed, *followed.leader_state)
-            self._note_progress(followed)
-            self._acknowledge()
 
     def note_disk_delay(self, partition: Replica) -> None:
         """The delay of the partition's disk may have changed."""
@@ -356,13 +367,15 @@ class FollowerSession:
                 if in_debt and self._is_throttled(followed.partition):
                     unpaid.append(followed)
                     continue
-                if (end := followed.partition.counted_end) != followed.acknowledged:
-                    followed.acknowledged = end
-                    body = frames.OFFSET_BODY.pack(end)
-                    self._out += frames.frame(frames.ACKNOWLEDGE, followed.subscription, body)
+                self._add_acknowledgement(followed, followed.subscription)
             followed.unacknowledged = False
         self._unacknowledged = unpaid
         self._wake()
+
+    def _add_acknowledgement(self, followed: FollowedPartition, subscription: int) -> None:
+        if (end := followed.partition.counted_end) != followed.acknowledged:
+            followed.acknowledged = end
+            self._out += frames.acknowledgement(subscription, end)
 
     def _ask_more(self) -> None:
         while self._unasked and len(self._requests) < REQUESTS_MAX:

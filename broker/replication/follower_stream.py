@@ -24,6 +24,7 @@ from broker.generated.replication_pb2 import (
 )
 from broker.replication.follower_session import FollowerSession, PartitionKey
 from broker.replication.replica import Replica
+from broker.replication.sender import Sender
 from broker.replication.settings import ReplicationSettings
 from broker.replication.throttle import Throttle
 from broker.replication.transport import PROTOCOL_VERSION, Dial, ReplicaStream
@@ -160,13 +161,14 @@ class FollowerStream:
             raise StreamClosed("its address is not known" if address is None else "not registered")
         async with self._dial(*address) as stream:
             await self._handshake(stream, broker_epoch)
-            woken = asyncio.Event()
+            sender = Sender(stream)
             session = FollowerSession(
                 self.leader_id,
                 broker_epoch=self._broker_epoch,
                 settings=self._settings,
                 clock=self._clock,
-                wake=woken.set,
+                wake=sender.wake,
+                flush=sender.flush,
                 requests=self._requests,
                 elsewhere=self._elsewhere,
                 throttle=self._throttle,
@@ -178,7 +180,7 @@ class FollowerStream:
             try:
                 for partition in [*self._partitions.values()]:
                     session.follow(partition)
-                await self._pump(session, stream, woken)
+                await self._pump(session, stream, sender)
             finally:
                 self._session = None
 
@@ -211,15 +213,13 @@ class FollowerStream:
         except ProtobufDecodeError as error:
             raise StreamClosed("the answer is no welcome") from error
 
-    async def _pump(
-        self, session: FollowerSession, stream: ReplicaStream, woken: asyncio.Event
-    ) -> None:
+    async def _pump(self, session: FollowerSession, stream: ReplicaStream, sender: Sender) -> None:
         """Run the session until the stream ends: StreamClosed."""
         reason = ""
         try:
             async with asyncio.TaskGroup() as group:
                 heard = _Heard(self._clock.now_ms())
-                group.create_task(self._send(session, stream, woken))
+                group.create_task(sender.run(partial(_next_message, session)))
                 group.create_task(self._tick(session, heard))
                 await stream.read_each(partial(self._receive, session, heard))
         except* (StreamClosed, DecodeError) as ended:
@@ -227,18 +227,9 @@ class FollowerStream:
         raise StreamClosed(reason)
 
     def _receive(self, session: FollowerSession, heard: _Heard, message: Message) -> None:
+        session.receive(message)
         heard.at_ms = self._clock.now_ms()
         self._is_heard = True
-        session.receive(message)
-
-    async def _send(
-        self, session: FollowerSession, stream: ReplicaStream, woken: asyncio.Event
-    ) -> None:
-        while True:
-            await woken.wait()
-            woken.clear()
-            while (message := session.next_message()) is not None:
-                await stream.write(message)
 
     async def _tick(self, session: FollowerSession, heard: _Heard) -> None:
         settings = self._settings
@@ -253,6 +244,11 @@ class FollowerStream:
                 self._used_ms = now_ms
             elif now_ms - self._used_ms > settings.idle_ms_max:
                 raise StreamClosed("nothing is to be followed")
+
+
+def _next_message(session: FollowerSession) -> tuple[bytes] | None:
+    message = session.next_message()
+    return None if message is None else (message,)
 
 
 class _Heard:

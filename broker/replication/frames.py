@@ -54,6 +54,8 @@ STATE_BODY = struct.Struct(">qq")
 DATA_PREFIX = struct.Struct(">qqq")
 """Position, high watermark, log start offset; whole record batches follow."""
 
+_ACKNOWLEDGEMENT = struct.Struct(HEADER.format + OFFSET_BODY.format[1:])
+_DATA_HEADER = struct.Struct(HEADER.format + DATA_PREFIX.format[1:])
 _NO_EPOCH = -1
 """On the wire only: a log without records has no last epoch."""
 
@@ -115,9 +117,12 @@ def data_header(
     subscription: int, position: int, high_watermark: int, log_start: int, size: int
 ) -> bytes:
     """All of a data frame but its `size` bytes of batches."""
-    return HEADER.pack(DATA, subscription, DATA_PREFIX.size + size) + DATA_PREFIX.pack(
-        position, high_watermark, log_start
-    )
+    size += DATA_PREFIX.size
+    return _DATA_HEADER.pack(DATA, subscription, size, position, high_watermark, log_start)
+
+
+def acknowledgement(subscription: int, log_end: int) -> bytes:
+    return _ACKNOWLEDGEMENT.pack(ACKNOWLEDGE, subscription, OFFSET_BODY.size, log_end)
 
 
 def unpack(layout: struct.Struct, body: Buffer) -> tuple[Any, ...]:

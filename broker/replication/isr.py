@@ -69,7 +69,7 @@ class PendingShrink:
 IsrState: TypeAlias = CommittedIsr | PendingExpand | PendingShrink
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # made for each commit, and a frozen one takes three times as long
 class HighWatermarkMoved:
     high_watermark: int
 
@@ -81,7 +81,7 @@ class ProposeIsr:
     change: IsrChange
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # as HighWatermarkMoved
 class WaitersReleased:
     waiters: tuple[int, ...]
 

@@ -42,7 +42,8 @@ class LeaderSession:
     one batch; COLD_READS_MAX reads in threads. send_queue.py bounds the stream as a whole.
 
     `find` returns a partition or raises ProtocolError. `wake` asks the shell to
-    call `next_message` soon; it is called often and must be cheap. `throttle` is the send queue's.
+    call `next_message` soon; it is called often and must be cheap. `flush` asks it to do that now.
+    `throttle` is the send queue's.
     """
 
     def __init__(
@@ -60,7 +61,9 @@ class LeaderSession:
         reader: SliceReader,
         catch_up: bool = False,
         throttle: Throttle | None = None,
+        flush: Callable[[], None] = lambda: None,
     ) -> None:
+        self.flush = flush
         self.follower_id = follower_id
         self.catch_up = catch_up
         self.closed = False
@@ -328,6 +331,9 @@ class LeaderSession:
         if subscription.read is not None:
             batches, subscription.read = subscription.read, None
             return [batches], next_offset_of(batches)
+        if (kept := subscription.find_kept(bytes_max)) is not None:
+            subscription.loads = 0
+            return kept
         find = partial(subscription.find, bytes_max)
         try:
             found = from_cache(find) if subscription.loads < LOADS_MAX else find()
@@ -355,7 +361,7 @@ class LeaderSession:
     ) -> None:
         """Read in a thread: batches to send, or bytes that a look-up needs in the page cache."""
         if self._cold_reads >= COLD_READS_MAX:
-            self._queue.add(subscription)
+            self._queue.add(subscription, wakes=False)  # the end of another read does
             return
 
         def done(read: bytes | OSError) -> None:

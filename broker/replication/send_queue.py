@@ -154,7 +154,7 @@ class SendQueue:
 
     # ---- waiting
 
-    def add(self, subscription: Subscription) -> None:
+    def add(self, subscription: Subscription, *, wakes: bool = True) -> None:
         """The subscription has data to send."""
         if not subscription.queued and not subscription.reading and subscription.active:
             subscription.queued = True
@@ -168,7 +168,8 @@ class SendQueue:
                 self._large.append(subscription)
             else:
                 self._others.append(subscription)
-            self._wake()
+            if wakes:
+                self._wake()
 
     def appended(self, subscription: Subscription, size: int) -> None:
         """The leader appended `size` bytes to the subscription's partition."""

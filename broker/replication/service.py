@@ -28,6 +28,7 @@ from broker.replication.cold_reads import ColdReads
 from broker.replication.leader_session import LeaderSession
 from broker.replication.replica import Replica
 from broker.replication.send_queue import ARRIVAL_MS_MAX
+from broker.replication.sender import Sender
 from broker.replication.settings import ReplicationSettings
 from broker.replication.throttle import Throttle
 from broker.replication.transport import (
@@ -115,12 +116,13 @@ class ReplicationService:
         """Serve one stream to its end; Refused or StreamClosed."""
         hello = await self._handshake(stream, caller)
         settings = self._settings
-        woken = asyncio.Event()
+        sender = Sender(stream)
         session = LeaderSession(
             hello.follower_id,
             find=self._find,
             clock=self._clock,
-            wake=woken.set,
+            wake=sender.wake,
+            flush=sender.flush,
             credit_bytes=hello.credit_bytes,
             partition_credit_bytes=hello.partition_credit_bytes,
             message_bytes=settings.message_bytes,
@@ -138,7 +140,7 @@ class ReplicationService:
         )
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._send(session, stream, woken))
+                group.create_task(self._send(session, sender))
                 group.create_task(self._tick(session))
                 await stream.read_each(partial(self._receive, session))
         except* StreamClosed as closed:
@@ -215,20 +217,22 @@ class ReplicationService:
         await stream.write(welcome.SerializeToString())
         return hello
 
-    async def _send(
-        self, session: LeaderSession, stream: ReplicaStream, woken: asyncio.Event
-    ) -> None:
+    async def _send(self, session: LeaderSession, sender: Sender) -> None:
         loop, timer_due = asyncio.get_running_loop(), 0.0
-        while not session.closed:
-            await woken.wait()
-            woken.clear()
-            while (parts := session.next_message()) is not None:
-                await stream.write(*parts)
+
+        def next_message() -> list[bytes] | None:
+            nonlocal timer_due
+            if (parts := session.next_message()) is not None:
+                return parts
+            if session.closed:
+                raise StreamClosed(_CLOSED)
             # One timer serves many messages. It may fire a little early.
             if session.is_gathering and loop.time() >= timer_due:
                 timer_due = loop.time() + ARRIVAL_MS_MAX / 2000
-                loop.call_later(ARRIVAL_MS_MAX / 1000, woken.set)
-        raise StreamClosed(_CLOSED)
+                loop.call_later(ARRIVAL_MS_MAX / 1000, sender.wake)
+            return None
+
+        await sender.run(next_message)
 
     async def _tick(self, session: LeaderSession) -> None:
         while True:

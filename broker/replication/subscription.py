@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from typing import TYPE_CHECKING, NoReturn, Protocol
 
 from broker.replication.disk_delay import SLOW_MS, DiskDelay
@@ -33,6 +34,8 @@ class SubscriptionStream(Protocol):
 
     @property
     def catch_up(self) -> bool: ...
+    @property
+    def flush(self) -> Callable[[], None]: ...
     def appended(self, subscription: Subscription, size: int) -> None: ...
     def mark_state(self, subscription: Subscription) -> None: ...
     def cancel(self, subscription: Subscription, code: ErrorCode) -> None: ...
@@ -199,6 +202,9 @@ class Subscription:
     def appended(self, size: int) -> None:
         self.session.appended(self, size)
 
+    def flush(self) -> None:
+        self.session.flush()
+
     def state_changed(self) -> None:
         self.session.mark_state(self)
 
@@ -209,6 +215,13 @@ class Subscription:
         self.session.drop(self)
 
     # ---- reading
+
+    def find_kept(self, bytes_max: int) -> tuple[list[bytes], int] | None:
+        """Like `find`, for the usual case: the follower is in sync, and the batches in memory."""
+        partition = self.partition
+        if self.catch_up or self.follower_id not in partition.machine.maximal_isr:
+            return None
+        return partition.feed.tail.read(self.position, bytes_max)
 
     def find(self, bytes_max: int) -> tuple[list[bytes], int] | LogSlice | None:
         """The next whole batches from `position` on, and the offset after them. None at the end.

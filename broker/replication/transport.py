@@ -7,7 +7,7 @@ message is sent as it is, without another copy by a serializer.
 from __future__ import annotations
 
 import ssl
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import NoReturn, Protocol, TypeAlias
 
@@ -38,6 +38,10 @@ class ReplicaStream(Protocol):
     async def write(self, *parts: bytes) -> None:
         """Send `parts` as one message, and wait until the transport accepts more; StreamClosed."""
         ...
+
+    def try_write(self, parts: Sequence[bytes]) -> bool:
+        """Send `parts` as one message. False: nothing was sent, and `write` has to do it."""
+        return False
 
 
 Dial: TypeAlias = Callable[[str, int], AbstractAsyncContextManager[ReplicaStream]]

@@ -170,6 +170,9 @@ class ReplicaEnd(ReplicaStream):
         except Closed as closed:
             raise StreamClosed(str(closed)) from None
 
+    def try_write(self, parts) -> bool:
+        return self._end.try_write(b"".join(parts))
+
 
 def replica_dial(network: Network) -> Dial:
     """Hosts are their own addresses; the port says nothing."""

@@ -75,6 +75,14 @@ class End:
             self._writer = self._loop.create_future()
             await self._writer
 
+    def try_write(self, message: Any) -> bool:
+        """Send, unless `write` would raise or wait."""
+        unread = len(self.peer.incoming) + self.stream.waiting[self]
+        if self.reset or self.stream.closed or unread >= WINDOW:
+            return False
+        self.stream.send(self, message)
+        return True
+
     def _check_open(self) -> None:
         if self.reset or self.stream.closed:
             raise Closed("the stream is closed")

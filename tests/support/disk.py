@@ -90,8 +90,8 @@ class HeldWriter(DirectoryWriter):
     def submit(self, log, size=0) -> None:
         pass
 
-    def write_if_alone(self) -> None:
-        pass
+    def write_if_alone(self) -> bool:
+        return False
 
 
 def hold_writes(log: Log) -> Log:

@@ -36,6 +36,7 @@ from broker.api.handlers.spec import CloseConnection, HandlerSpec, Reply, Reques
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.coordinators.transactions.admission import BatchOrigin
+from broker.replication.commit_futures import call_when_done
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Buffer
@@ -201,8 +202,8 @@ def _produce(
                     appended = partition.append(batch, acks=acks, prepared=prepared)
                 _note_appended(result, appended)
                 end, leader_epoch = appended.last_offset + 1, appended.leader_epoch
-                if pace is None and log is not None:
-                    log.directory.writer.write_if_alone()
+                if pace is None and log is not None and log.directory.writer.write_if_alone():
+                    partition.feed.flush()
                 if acks == -1:
                     waiting.append((partition.wait_committed(end, leader_epoch), result))
                 elif acks and log is not None and log.written_end_offset < end:
@@ -263,8 +264,11 @@ class _Commit:
         self._left = len(waiting)
         self._has_failed = False
         self._deadline_s = loop.time() + timeout_ms / 1000
-        for committed, _ in waiting if len(waiting) == 1 else paced(waiting):
-            committed.add_done_callback(self._on_committed)
+        if len(waiting) == 1:
+            call_when_done(waiting[0][0], self._on_committed)
+        else:
+            for committed, _ in paced(waiting):
+                committed.add_done_callback(self._on_committed)
         services.deadlines.add(self, self._deadline_s)
 
     def _on_committed(self, committed: asyncio.Future[None]) -> None:
@@ -273,8 +277,10 @@ class _Commit:
         self._left -= 1
         if self._left == 0:
             self._services.deadlines.discard(self, self._deadline_s)
-            if self._has_failed or len(self._waiting) > FREE_STEPS:
+            if len(self._waiting) > FREE_STEPS:
                 detach(self._respond)
+            elif self._has_failed:
+                self._respond()
             elif not self.future.done():
                 self.future.set_result(self._response)
 

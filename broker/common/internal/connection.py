@@ -178,13 +178,16 @@ class Http2Connection(asyncio.BufferedProtocol):
     def takes_more(self) -> bool:
         return self._drained is None
 
-    def write_data(self, stream_id: int, prefix: bytes, *data: bytes | memoryview) -> None:
-        size = len(prefix) + sum(map(len, data))
+    def write_data(self, stream_id: int, size: int, head: bytes, *rest: bytes | memoryview) -> None:
         self.send_window -= size
-        header = _FRAME.pack(size >> 8, size & 0xFF, _DATA, 0, stream_id)
         transport = self._transport
-        if transport is not None and not transport.is_closing():
-            transport.writelines((header + prefix, *data))
+        if transport is None or transport.is_closing():
+            return
+        head = _FRAME.pack(size >> 8, size & 0xFF, _DATA, 0, stream_id) + head
+        if rest:
+            transport.writelines((head, *rest))
+        else:
+            transport.write(head)
 
     def grant(self, stream_id: int, count: int) -> None:
         if stream_id == 0 or stream_id in self._streams:
@@ -270,7 +273,8 @@ class Http2Connection(asyncio.BufferedProtocol):
                 taken = self._receive(self._view[: self._filled])
                 if taken:
                     rest = self._filled - taken
-                    self._buffer[:rest] = self._buffer[taken : self._filled]
+                    if rest:
+                        self._buffer[:rest] = self._buffer[taken : self._filled]
                     self._filled = rest
         except h2.exceptions.H2Error as error:
             self._fail(f"the peer does not speak HTTP/2: {error}")
@@ -300,7 +304,16 @@ class Http2Connection(asyncio.BufferedProtocol):
             length = high << 8 | low
             if kind == _DATA:
                 position += _FRAME.size
-                self._begin_data(stream_id, length, flags)
+                self._count_received(length)
+                stream = self._streams.get(stream_id)
+                if flags or stream is None or position + length > end:
+                    self._begin_data(stream, stream_id, length, flags)
+                    continue
+                try:  # the usual case: a small frame that has arrived whole
+                    stream.received(view[position : position + length])
+                except MessageError as error:
+                    self._refuse_stream(stream, error)
+                position += length
                 continue
             if length > _CONTROL_FRAME_BYTES_MAX:
                 raise _Broken(
@@ -317,13 +330,14 @@ class Http2Connection(asyncio.BufferedProtocol):
             position = past
         return position
 
-    def _begin_data(self, stream_id: int, length: int, flags: int) -> None:
+    def _begin_data(
+        self, stream: Http2Stream | None, stream_id: int, length: int, flags: int
+    ) -> None:
         if flags & _PADDED:
             raise _Broken("padded data is not supported")  # no gRPC library sends it
-        self._data_stream = self._streams.get(stream_id)
+        self._data_stream = stream
         self._data_left = length
         self._data_ends = stream_id if flags & _END_STREAM else None
-        self._count_received(length)
         if not length:
             self._end_data()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, NoReturn, Protocol
 
 from broker.common.internal.messages import PREFIX, FlowControlError, Message, MessageReader
@@ -26,7 +26,10 @@ class Carrier(Protocol):
 
     @property
     def takes_more(self) -> bool: ...
-    def write_data(self, stream_id: int, prefix: bytes, *data: bytes | memoryview) -> None: ...
+    def write_data(self, stream_id: int, size: int, head: bytes, *rest: bytes | memoryview) -> None:
+        """Send a DATA frame of `size` bytes. `head` is copied, and `rest` is not."""
+        ...
+
     def grant(self, stream_id: int, count: int) -> None: ...
     def reset(self, stream_id: int) -> None: ...
     async def drained(self) -> None: ...
@@ -123,21 +126,30 @@ class Http2Stream:
 
         StreamClosed after the end.
         """
-        if self._end is not None:
-            raise StreamClosed(self._end)
+        if self._end is None and not self._carrier.takes_more:
+            await self._carrier.drained()
+        if not self.try_write(parts):
+            prefix = PREFIX.pack(0, sum(map(len, parts)))
+            await self._write_in_parts(memoryview(b"".join((prefix, *parts))))
+        elif not self._carrier.takes_more:
+            await self._carrier.drained()
+
+    def try_write(self, parts: Sequence[bytes]) -> bool:
+        """Send one message, unless the call has ended or the message has to wait; whether it
+        was sent."""
         carrier = self._carrier
         length = sum(map(len, parts))
-        prefix = PREFIX.pack(0, length)
-        size = len(prefix) + length
+        size = PREFIX.size + length
+        if self._end is not None or not carrier.takes_more:
+            return False
         if size > self.send_window or size > carrier.send_window or size > carrier.frame_bytes_max:
-            await self._write_in_parts(memoryview(b"".join((prefix, *parts))))
-            return
+            return False
         self.send_window -= size
         if length < len(parts) * _PART_BYTES_MIN:
-            parts = (b"".join(parts),)
-        carrier.write_data(self.stream_id, prefix, *parts)
-        if not carrier.takes_more:
-            await carrier.drained()
+            carrier.write_data(self.stream_id, size, b"".join((PREFIX.pack(0, length), *parts)))
+        else:
+            carrier.write_data(self.stream_id, size, PREFIX.pack(0, length), *parts)
+        return True
 
     def cancel(self) -> None:
         """End the call at both ends at once."""
@@ -153,7 +165,7 @@ class Http2Stream:
             size = min(self.send_window, carrier.send_window, carrier.frame_bytes_max, len(rest))
             if size > 0:
                 self.send_window -= size
-                carrier.write_data(self.stream_id, b"", rest[:size])
+                carrier.write_data(self.stream_id, size, b"", rest[:size])
                 rest = rest[size:]
                 await carrier.drained()
             else:

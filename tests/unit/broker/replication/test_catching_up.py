@@ -70,7 +70,7 @@ def test_who_falls_far_behind_is_sent_to_catch_up() -> None:
     (change,) = pair.leader_host.proposals
     pair.leader.isr_refused(change)
     fill(pair.leader, *[RECORD] * 40)
-    pair.leader.feed._tail.clear()  # it would keep 4 MiB
+    pair.leader.feed.tail.clear()  # it would keep 4 MiB
     pair.talk()
     assert True in pair.links
     assert pair.partition.log_end_offset == 40
@@ -192,15 +192,21 @@ def test_what_is_cold_is_read_elsewhere_and_a_few_at_a_time() -> None:
     partitions = [host.partition(index, isr=(1, 3)) for index in range(COLD_READS_MAX + 1)]
     for partition in partitions:
         fill(partition, *[RECORD] * 40)
-    session = leader_session(host, *partitions, catch_up=True, reader=reads)
+    wakes = []
+    session = leader_session(
+        host, *partitions, catch_up=True, reader=reads, wake=lambda: wakes.append(True)
+    )
     for index in range(len(partitions)):
         subscribe = Subscribe(TOPIC_ID, index, 0, 20, 0, None, 0)
         session.receive(frames.encode_subscribe(index + 1, subscribe))
     assert {kind for kind, _, _ in told(session)} == {frames.SUBSCRIBED}
     assert len(reads.waiting) == COLD_READS_MAX
     fill(partitions[0], RECORD)
+    wakes.clear()
     assert told(session) == []
+    assert not wakes, "the stream would spin until a read has ended"
     reads.complete()
+    assert wakes
     sent = [frame for frame in told(session) if frame[0] == frames.DATA]
     assert [(kind, number) for kind, number, _ in sent] == [
         (frames.DATA, number) for number in range(1, COLD_READS_MAX + 1)

@@ -42,7 +42,7 @@ def test_read_from_the_tail_and_from_the_log_is_the_same() -> None:
     kept = feed.find(partition.log, 0, 10_000)
     feed.sent()
     assert isinstance(kept, tuple)
-    feed._tail.clear()
+    feed.tail.clear()
     found = feed.find(partition.log, 0, 10_000)
     assert isinstance(found, LogSlice)
     assert b"".join(kept[0]) == found.read()

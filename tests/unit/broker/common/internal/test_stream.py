@@ -22,10 +22,11 @@ class Carrier:
         self.grants: list[int] = []
         self.resets = 0
 
-    def write_data(self, stream_id: int, prefix: bytes, *data: bytes | memoryview) -> None:
-        self.parts = data
-        self.sent.append(prefix + b"".join(data))
-        self.send_window -= len(self.sent[-1])
+    def write_data(self, stream_id: int, size: int, head: bytes, *rest: bytes | memoryview) -> None:
+        self.parts = rest
+        self.sent.append(head + b"".join(rest))
+        assert size == len(self.sent[-1])
+        self.send_window -= size
 
     def grant(self, stream_id: int, count: int) -> None:
         self.grants.append(count)
@@ -55,7 +56,7 @@ async def test_large_parts_are_not_copied_and_small_ones_are_joined() -> None:
     await stream.write(b"header", batch)
     assert carrier.parts[1] is batch
     await stream.write(b"one", b"two")
-    assert carrier.parts == (b"onetwo",)
+    assert carrier.parts == ()
     assert carrier.sent == [bytes(framed(b"header" + batch)), bytes(framed(b"onetwo"))]
 
 
@@ -224,6 +225,19 @@ async def test_a_waiting_reader_gets_messages_at_once_and_none_after_its_error()
     with pytest.raises(ValueError, match="bad"):
         await reader
     assert await stream.read() == b"late"
+
+
+def test_a_message_that_would_have_to_wait_is_not_begun() -> None:
+    carrier = Carrier()
+    stream = stream_on(carrier, send_window=100)
+    assert not stream.try_write([bytes(96)])
+    carrier.takes_more = False
+    assert not stream.try_write([b"x"])
+    carrier.takes_more = True
+    assert stream.try_write([b"a", b"b"])
+    stream.end("over")
+    assert not stream.try_write([b"x"])
+    assert carrier.sent == [bytes(framed(b"ab"))]
 
 
 @in_loop

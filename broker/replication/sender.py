@@ -1,0 +1,61 @@
+"""Writes the messages of a leader's or follower's session to its stream."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import NoReturn, TypeAlias
+
+from broker.replication.transport import ReplicaStream
+
+NextMessage: TypeAlias = Callable[[], Sequence[bytes] | None]
+
+
+class Sender:
+    """Asks `next_message` for the parts of messages, until it returns None.
+
+    A message is written by a plain call, since waking a task takes longer than a small write. The
+    task of `run` takes over only while the stream has to wait. No other message is made meanwhile.
+    """
+
+    __slots__ = ("_is_due", "_loop", "_next_message", "_stream", "_unsent")
+
+    def __init__(self, stream: ReplicaStream) -> None:
+        self._next_message: NextMessage = lambda: None
+        self._stream = stream
+        self._loop = asyncio.get_running_loop()
+        self._is_due = False
+        self._unsent: asyncio.Future[Sequence[bytes]] | None = None
+        """What `run` waits for. None or done while it does not."""
+
+    def wake(self) -> None:
+        """Send at the end of this turn of the loop, which may add more."""
+        if not self._is_due:
+            self._is_due = True
+            self._loop.call_soon(self._flush_if_due)
+
+    def _flush_if_due(self) -> None:
+        if self._is_due:
+            self.flush()
+
+    def flush(self) -> None:
+        """Send now. Errors are raised by `run`."""
+        unsent = self._unsent
+        if unsent is None or unsent.done():
+            return
+        self._is_due = False
+        try:
+            while (parts := self._next_message()) is not None:
+                if not self._stream.try_write(parts):
+                    unsent.set_result(parts)
+                    return
+        except Exception as error:
+            unsent.set_exception(error)
+
+    async def run(self, next_message: NextMessage) -> NoReturn:
+        """Nothing is sent before or after. Raises StreamClosed, and what `next_message` raises."""
+        self._next_message = next_message
+        while True:
+            self._unsent = self._loop.create_future()
+            self.flush()
+            await self._stream.write(*await self._unsent)
