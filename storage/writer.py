@@ -22,7 +22,7 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Sequence
 from functools import partial
 from io import FileIO
 from queue import SimpleQueue
@@ -175,8 +175,8 @@ class _Rounds(Generic[T]):
         self,
         worker: Worker,
         clock: Clock,
-        work: Callable[[Collection[T]], object],
-        done: Callable[[Collection[T]], object],
+        work: Callable[[Sequence[T]], object],
+        done: Callable[[Sequence[T]], object],
         crashed: asyncio.Future[None],
     ) -> None:
         self.is_busy = False
@@ -189,7 +189,6 @@ class _Rounds(Generic[T]):
         self._crashed = crashed
         self._error: Exception | None = None
         self._waiting: dict[T, None] = {}
-        self._running: Collection[T] = ()
         self._added = 0
         """Calls of `add` in this turn of the loop."""
         self._is_crowded = False
@@ -219,19 +218,18 @@ class _Rounds(Generic[T]):
     def start(self) -> None:
         """Begin a round, even an empty one."""
         if not self._crashed.done():
-            self._running, self._waiting, self.is_busy = self._waiting, {}, True
+            items, self._waiting, self.is_busy = [*self._waiting], {}, True
             self.meter.begin(self._clock)
-            self._worker.start(self._run, self._finish)
+            self._worker.start(partial(self._run, items), partial(self._finish, items))
 
-    def _run(self) -> None:
+    def _run(self, items: Sequence[T]) -> None:
         try:
-            self._work(self._running)
+            self._work(items)
         except Exception as error:
             self._error = error
         self.meter.end()
 
-    def _finish(self) -> None:
-        items, self._running = self._running, ()
+    def _finish(self, items: Sequence[T]) -> None:
         if self._crashed.done():
             return
         try:
@@ -350,11 +348,11 @@ class DirectoryWriter:
         """
         return self.is_running and self._small.start_if_alone()
 
-    def _small_finished(self, logs: Collection[Written]) -> None:
+    def _small_finished(self, logs: Sequence[Written]) -> None:
         self._responded.set()
         self._finished(logs)
 
-    def _finished(self, logs: Collection[Written]) -> None:
+    def _finished(self, logs: Sequence[Written]) -> None:
         for log in logs:
             writes = log.writes
             left = writes.appended_bytes - writes.done_bytes
@@ -374,7 +372,7 @@ class DirectoryWriter:
             self._progress.set()
 
 
-def _append_small(probe: Callable[[], object], logs: Collection[Written]) -> None:
+def _append_small(probe: Callable[[], object], logs: Sequence[Written]) -> None:
     if not logs:
         probe()
     for log in logs:
@@ -382,17 +380,17 @@ def _append_small(probe: Callable[[], object], logs: Collection[Written]) -> Non
             log.writes.run(ROUND_BYTES_MAX)
 
 
-def _append_large(logs: Collection[Written]) -> None:
+def _append_large(logs: Sequence[Written]) -> None:
     for log in logs:
         log.writes.run(ROUND_BYTES_MAX)
 
 
-def _change(logs: Collection[Written]) -> None:
+def _change(logs: Sequence[Written]) -> None:
     for log in logs:
         log.writes.run()
 
 
-def _write_back(files: Collection[QueuedFile]) -> None:
+def _write_back(files: Sequence[QueuedFile]) -> None:
     for file in files:
         with contextlib.suppress(OSError):  # it is only advice; a sync reports the errors
             file.start_write_back()

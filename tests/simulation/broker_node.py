@@ -266,7 +266,7 @@ class BrokerNode:
         group.create_task(client.run(waits_for_id=self._waits_for_id))
         await self._until(client.registered)
         await asyncio.to_thread(logs.mark_running, client.broker_epoch or 0)
-        group.create_task(logs.run_writers(lambda _: DiskWorker(self.disk)))
+        group.create_task(logs.run_writers(lambda name: DiskWorker(self.disk, name)))
         group.create_task(logs.housekeeping.run())
         group.create_task(replicas.run())
         await self._until(replicas.opened)

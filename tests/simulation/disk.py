@@ -10,6 +10,7 @@ from collections.abc import Callable
 from ottla.core.identifiers import random_uuid
 from storage import marks
 from storage.checkpoints import MemoryStore
+from storage.writer import SMALL
 from tests.support.memory_vfs import MemoryVfs
 
 FOLDER = "/logs"
@@ -75,13 +76,21 @@ class Disk(MemoryVfs):
 
 class DiskWorker:
     """A thread of the log directory's writer. Each job and each completion has its own delay, so
-    those of different threads overtake each other. The logs of a round are written in any order."""
+    those of different threads overtake each other. The logs of a round are written in any order.
+    On a healthy disk, some small writes end before `start` returns, as with a real thread."""
 
-    def __init__(self, disk: Disk) -> None:
-        self._chance = disk.chance
+    def __init__(self, disk: Disk, name: str) -> None:
+        self._disk = disk
+        self._is_small = name == SMALL
 
     def start(self, job, done) -> None:
-        self._chance.shuffle(job.args[0])
+        disk = self._disk
+        disk.chance.shuffle(job.args[0])
+        is_healthy = not disk.slow_s and disk.on_crash is None
+        if self._is_small and is_healthy and disk.chance.random() < 0.3:
+            job()
+            done()
+            return
         finished = asyncio.get_running_loop().run_in_executor(None, job)
         finished.add_done_callback(lambda _: done())
 

@@ -50,7 +50,7 @@ def test_what_was_found_once_stays_right() -> None:
     assert not failed, [(outcome.seed, outcome.violation) for outcome in failed]
 
 
-@pytest.mark.parametrize(("seed", "planted"), [(5, None), (0, "shrink counts at once")])
+@pytest.mark.parametrize(("seed", "planted"), [(5, None), (1, "shrink counts at once")])
 def test_a_seed_replays_exactly(tmp_path: Path, seed: int, planted: str | None) -> None:
     first = replay(seed, tmp_path / "first", planted)
     again = replay(seed, tmp_path / "again", planted)
