@@ -343,6 +343,9 @@ def _run(
 
     from broker.node.node import Node
 
+    if settings.archive.url is not None:
+        import broker.archive.service  # noqa: F401  (before the freeze below)
+
     threading.excepthook = _log_thread_failure
     new_node = partial(Node, settings, initialize=initialize, join=join, first_users=first_users)
     first = new_node()

@@ -30,10 +30,13 @@ from broker.api.handlers.api_versions import api_versions_handler
 from broker.api.handlers.spec import Handler, HandlerSpec, RareHandler
 from broker.coordinators.groups.all_kinds import all_kinds
 from ottla.protocol.api import ApiKey
+from storage.interpreter import compute_in_thread
 
 logger = logging.getLogger(__name__)
 
 LATER_SECONDS: Final = 5.0
+PAUSE_SECONDS: Final = 0.02
+"""After each rare handler. Loading all of them at once would delay clients for 50 ms."""
 
 _OTHERS: Final[tuple[Handler, ...]] = (
     produce.HANDLER,
@@ -133,12 +136,14 @@ async def load_later() -> None:
     await asyncio.sleep(LATER_SECONDS)
     for handler in handlers(telemetry=True):
         try:
-            await asyncio.to_thread(handler.load)
+            await compute_in_thread(handler.load)
         except Exception:
             # The node serves all other APIs. A request for this one tries again.
             logger.exception("cannot load the handler of %s", handler.api_key.name)
+        if isinstance(handler, RareHandler):
+            await asyncio.sleep(PAUSE_SECONDS)
     try:
-        await asyncio.to_thread(all_kinds)
+        await compute_in_thread(all_kinds)
     except Exception:
         logger.exception("cannot load the rare kinds of groups")
 

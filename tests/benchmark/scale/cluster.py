@@ -81,7 +81,7 @@ class GrowingCluster:
 
     def settle(self) -> None:
         """Wait until the brokers have loaded all their code and are idle. Then limit new ones."""
-        time.sleep(max(0.0, self._started_at + LATER_SECONDS - time.monotonic()))
+        time.sleep(max(0.0, self._started_at + LATER_SECONDS + 2 - time.monotonic()))
         for _ in until(_SECONDS_MAX, "the brokers are not idle"):
             cores = self.cores_during(_QUIET_SECONDS)
             if sum(cores[node_id] for node_id in self.brokers) < _QUIET_CORES * len(self.brokers):
