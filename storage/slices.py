@@ -90,13 +90,14 @@ class MemorySlice(LogSlice):
 
 
 class TargetedSlice(LogSlice):
-    """A slice whose `read` fills `target`, which has its size, and returns nothing."""
+    """The bytes of a slice from `start` on that fit `target`. `read` puts them there, and returns
+    nothing."""
 
     __slots__ = ("_target",)
 
-    def __init__(self, found: LogSlice, target: memoryview) -> None:
+    def __init__(self, found: LogSlice, target: memoryview, start: int = 0) -> None:
         super().__init__(
-            found._file, found.position, found.size, found.base_offset, found.end_offset
+            found._file, found.position + start, len(target), found.base_offset, found.end_offset
         )
         self._target = target
 

@@ -10,6 +10,7 @@ A failure at any step leaves the committed manifest as it is.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import random
 from collections import defaultdict
@@ -21,7 +22,7 @@ from typing import Final, Protocol
 from crc32c import crc32c
 
 from broker.archive import cluster_settings, planning
-from broker.archive.cuts import CATCH_UP_MS_MAX, Call, Cut, Cutter
+from broker.archive.cuts import CALL_MS_MAX, CATCH_UP_MS_MAX, Call, Cut, Cutter
 from broker.archive.draft import Draft, Wanted
 from broker.archive.membership import join
 from broker.archive.repairing import Repair, newest_readable
@@ -48,6 +49,9 @@ RETRY_MS_MIN: Final = 250
 CUT_ATTEMPTS: Final = 3
 UPLOAD_MS_MIN: Final = 5_000
 """Leaders upload for the interval between manifests, but at least this long."""
+SLOW_SHARE: Final = 6
+"""A routine upload is slow for this fraction of the lag. The interval takes a half, so a third is
+left for the rest of the upload."""
 UPLOAD_SLACK_MS: Final = 180_000
 WHOLE_BYTES_PER_MS_MIN: Final = 1_000
 """A leader has so much longer for its last objects, and for the compacted logs that it uploads
@@ -119,6 +123,8 @@ class Coordinator:
         self._flushed_ms = clock.now_ms() - 1
         self._sweeping = asyncio.Lock()
         self._woken = asyncio.Event()
+        self._hurry = asyncio.Event()
+        """Set once somebody waits for the end of a routine manifest."""
         self._sweep_due = asyncio.Event()
         self._seen: tuple[bool, frozenset[tuple[bytes, bool]]] = (False, frozenset())
 
@@ -133,6 +139,7 @@ class Coordinator:
         seen = (self.has_role, frozenset((one.topic_id, one.is_finished) for one in restores))
         if seen != self._seen:
             self._seen = seen
+            self._hurry.set()
             self._woken.set()
 
     async def run(self) -> None:
@@ -146,7 +153,7 @@ class Coordinator:
                 began_ms = self._clock.now_ms()
                 if not self.has_role:
                     self._note_outcome(None, None)
-                elif await self._try_advance():
+                elif await self._try_advance(is_routine=self._is_routine):
                     retry_ms = RETRY_MS_MIN
                 else:
                     interval_ms, retry_ms = min(interval_ms, retry_ms), min(2 * retry_ms, 60_000)
@@ -258,9 +265,16 @@ class Coordinator:
 
     # ---- one manifest
 
-    async def _try_advance(self) -> bool:
+    @property
+    def _is_routine(self) -> bool:
+        """Whether the archive keeps up, and no restore waits for the next manifest."""
+        restores = self._cluster.state().restores.values()
+        is_restoring = any(not one.is_finished for one in restores)
+        return self.failing_since_ms is None and not self.lag and not is_restoring
+
+    async def _try_advance(self, *, is_routine: bool = False) -> bool:
         try:
-            await self._advance()
+            await self._advance(is_routine=is_routine)
         except (ArchiveError, ProtocolError) as error:
             self._note_outcome(None, error if self.has_role else None)
         except Exception as error:  # the broker keeps serving, and holds what is not archived
@@ -279,11 +293,25 @@ class Coordinator:
         self.obstacle, self.error = obstacle, error
 
     async def _advance(
-        self, name: str = "", change: Callable[[Manifest], None] | None = None
+        self,
+        name: str = "",
+        change: Callable[[Manifest], None] | None = None,
+        *,
+        is_routine: bool = False,
     ) -> Manifest:
-        """Commit the next manifest. If it is a restore point, it gets `name`."""
+        """Commit the next manifest. If it is a restore point, it gets `name`.
+
+        Nobody waits for a routine manifest, so it spares the producers. Its upload begins slowly.
+        If it follows this broker's own, only its cut proves that the metadata is current, since
+        each proof is a write of the quorum.
+        """
+        if is_routine:
+            self._hurry.clear()
+        else:
+            self._hurry.set()
         async with self._writing:
-            await self._check_role()
+            if not (is_routine and self.has_role and self._own_manifest() is not None):
+                await self._check_role()
             draft = Draft(await self._committed(), self._store)
             if name:
                 _check_name(draft.manifest, name)
@@ -294,10 +322,11 @@ class Coordinator:
                 if cut.obstacle is None:
                     break
             # The metadata is current: the cut has waited for it.
+            self._require_role()
             state, topics = self._cluster.state(), await Work(self._topics)
             settings = await Work(partial(cluster_settings.snapshot, state))
             wanted = await draft.begin(state, topics, cut, self._cluster.log_config)
-            await asyncio.gather(*(self._upload(draft, *item) for item in _by_leader(wanted, cut)))
+            await self._upload_all(draft, _by_leader(wanted, cut), is_routine=is_routine)
             self.lag, lacking = await Work(partial(draft.finish, cut))
             obstacle = cut.obstacle or lacking or _restoring(state)
             manifest, key = draft.manifest, self._new_manifest_key(draft.manifest.generation)
@@ -319,16 +348,25 @@ class Coordinator:
 
     async def _check_role(self) -> None:
         await self._cluster.catch_up(CATCH_UP_MS_MAX)
+        self._require_role()
+
+    def _require_role(self) -> None:
         if (fault := level_fault(self._cluster.state(), 27, "an archive needs")) is not None:
             raise _invalid(fault)
         if not self.has_role:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker maintains the archive")
 
+    def _own_manifest(self) -> Manifest | None:
+        """The manifest that the metadata names, if this process has committed and published it."""
+        head = self._cluster.state().archive_head
+        is_own = head is not None and head.manifest_key == self._own_key == self._view.key
+        return self._view.manifest if is_own else None
+
     async def _committed(self) -> Manifest:
         """The committed manifest, or an empty one of generation 0."""
+        if (own := self._own_manifest()) is not None:
+            return own
         cluster_id, head = self._cluster.cluster_id, self._cluster.state().archive_head
-        if head and head.manifest_key == self._own_key == self._view.key and self._view.manifest:
-            return self._view.manifest
         if head is None:
             await join(self._store, cluster_id, self._timestamp_ms(), is_restore=False)
         generation = 0 if head is None else head.generation
@@ -344,11 +382,32 @@ class Coordinator:
         await self._publish(*published)
         return published[1]
 
-    async def _upload(self, draft: Draft, leader_id: int, wanted: list[Wanted]) -> None:
+    async def _upload_all(
+        self, draft: Draft, by_leader: list[tuple[int, list[Wanted]]], *, is_routine: bool
+    ) -> None:
+        slow_ms = self._settings.lag_ms_max // SLOW_SHARE if is_routine else 0
+        uploads = asyncio.gather(*(self._upload(draft, *item, slow_ms) for item in by_leader))
+        slow = [leader_id for leader_id, _ in by_leader if slow_ms]
+        hurrying = [asyncio.create_task(self._hurry_when_asked(one)) for one in slow]
+        try:
+            await uploads
+        finally:
+            for task in hurrying:
+                task.cancel()
+
+    async def _hurry_when_asked(self, leader_id: int) -> None:
+        await self._hurry.wait()
+        with contextlib.suppress(ProtocolError):
+            await self._cluster.call(leader_id, pb.Request(hurry=True), CALL_MS_MAX)
+
+    async def _upload(
+        self, draft: Draft, leader_id: int, wanted: list[Wanted], slow_ms: int
+    ) -> None:
         upload = pb.Upload(
             generation=draft.manifest.generation,
             duration_ms_max=max(self._settings.lag_ms_max // 2, UPLOAD_MS_MIN),
             ranges=[one.range for one in wanted],
+            slow_ms=slow_ms,
         )
         whole_ms = sum(one.whole_bytes for one in wanted) // WHOLE_BYTES_PER_MS_MIN
         timeout_ms = upload.duration_ms_max + UPLOAD_SLACK_MS + whole_ms
@@ -386,7 +445,11 @@ class Coordinator:
         del manifest.points[:]
         manifest.points.extend(kept.points)
         await write_message(self._store, key, manifest)
-        await self._cluster.commit(manifest.generation, key)
+        self._view.proposed = (key, manifest)
+        try:
+            await self._cluster.commit(manifest.generation, key)
+        finally:
+            self._view.proposed = None
         await self._publish(key, manifest)
         if manifest.generation % SWEEP_GENERATIONS == 0:
             self._sweep_due.set()

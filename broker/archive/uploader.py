@@ -1,6 +1,6 @@
 """What a leader does for the archive coordinator: report its offsets, and upload its batches.
 
-It keeps no state and decides nothing. What it uploads counts only once a manifest names it.
+It decides nothing. What it uploads counts only once a manifest names it.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from storage.archive.packing import EXTENT_BYTES_MAX, Packer, Scanner, SpareBuff
 from storage.archive.store import ArchiveError, Store
 from storage.generated.archive_pb2 import Partition as ArchivedPartition
 from storage.lookups import when_cached
+from storage.pace import wait
 from storage.slices import TargetedSlice
 from storage.time_slicing import ITEMS_PER_TURN, Work, paced
 
@@ -32,10 +33,11 @@ SMALL_EXTENT_BYTES: Final = 1024 * 1024
 be deleted."""
 OWN_OBJECT_BYTES: Final = 16 * 1024 * 1024
 """An object of this size ends with its topic, so that retention frees it as a whole."""
-READ_AT_ONCE_BYTES_MAX: Final = 128 * 1024
-SPREAD_MS_MAX: Final = 2_000
-SPREAD_BYTES_PER_SECOND: Final = 32 * 1024 * 1024
-"""The rate at which an upload begins. All brokers upload at once, and a burst delays producers."""
+STEP_BYTES: Final = 128 * 1024
+"""The event loop reads this much itself, if it is in the page cache."""
+PAUSE_MS_MAX: Final = 10
+"""A slow upload pauses after it has read STEP_BYTES, and after it has checked as many. A whole
+extent at once would take 15 ms from producers."""
 
 
 class Replicas(Protocol):
@@ -49,6 +51,30 @@ class Commits(Protocol):
 
     async def hold(self, token: Hashable) -> dict[int, int]: ...
     def release(self, token: Hashable) -> dict[int, int]: ...
+
+
+class _Pauses:
+    """Spreads the work for `expected_bytes` over `slow_ms`. After that time there is no pause, nor
+    is there one if it would be shorter than a millisecond."""
+
+    def __init__(self, clock: Clock, slow_ms: int, expected_bytes: int) -> None:
+        self.total_bytes = 0
+        self._clock = clock
+        self._pause_ms = min(slow_ms // (expected_bytes // STEP_BYTES + 1), PAUSE_MS_MAX)
+        self._ends_ms = clock.now_ms() + (slow_ms if self._pause_ms else 0)
+
+    @property
+    def are_on(self) -> bool:
+        return self._clock.now_ms() < self._ends_ms
+
+    def end(self) -> None:
+        self._ends_ms = self._clock.now_ms()
+
+    def after(self, size: int) -> float:
+        """The seconds to pause after the work for `size` more bytes; usually 0."""
+        before, self.total_bytes = self.total_bytes, self.total_bytes + size
+        steps = self.total_bytes // STEP_BYTES - before // STEP_BYTES
+        return steps * self._pause_ms / 1000 if steps and self.are_on else 0
 
 
 class Uploader:
@@ -77,7 +103,7 @@ class Uploader:
         self._check_store = check_store
         self._is_uploading = False
         self._spare = SpareBuffers()
-        self._spread_ends_ms = 0
+        self._pauses = _Pauses(clock, 0, 0)
 
     async def serve(self, request: pb.Request) -> bytes:
         """Raises ProtocolError."""
@@ -91,6 +117,9 @@ class Uploader:
             case "read_offsets":
                 offsets = await Work(partial(self._read_offsets, request.read_offsets))
                 return offsets.SerializeToString()
+            case "hurry":
+                self._pauses.end()
+                return b""
             case "upload":
                 return (await self._upload(request.upload)).SerializeToString()
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "this broker does not know the request")
@@ -122,8 +151,7 @@ class Uploader:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "an earlier upload is under way")
         self._is_uploading = True
         ends_ms = self._clock.now_ms() + request.duration_ms_max
-        spread_ms = min(SPREAD_MS_MAX, request.duration_ms_max // 8)
-        self._spread_ends_ms = self._clock.now_ms() + spread_ms
+        self._pauses = _Pauses(self._clock, request.slow_ms, self._pauses.total_bytes)
         new_key = partial(self._new_key, request.generation)
         small, large = Packer(self._store, new_key), Packer(self._store, new_key, self._spare)
         response, topic_id = pb.Uploaded(), b""
@@ -186,10 +214,9 @@ class Uploader:
             await self._read(slices, batches := await packer.reserve(size))
             # A truncation needs another leader epoch.
             self._led(wanted.topic_id, wanted.index, wanted.leader_epoch)
-            extent = await Work(partial(scanner.add, batches, client_timestamp_ms(self._clock)))
+            timestamp_ms = client_timestamp_ms(self._clock)
+            extent = await Work(partial(scanner.add, batches, timestamp_ms, self._pause_in_work))
             extent.location.CopyFrom(packer.add_reserved(batches))
-            if size >= SMALL_EXTENT_BYTES and self._clock.now_ms() < self._spread_ends_ms:
-                await asyncio.sleep(size / SPREAD_BYTES_PER_SECOND)
             is_ahead = extent.end_offset > wanted.archived_offset
             if is_ahead and not wanted.is_whole and self._clock.now_ms() >= ends_ms:
                 break
@@ -227,11 +254,21 @@ class Uploader:
 
     async def _read(self, slices: list[LogSlice], space: memoryview) -> None:
         for found in slices:
-            await self._read_slice(TargetedSlice(found, space[: found.size]))
+            start = 0
+            while start < found.size:
+                end = min(start + STEP_BYTES, found.size) if self._pauses.are_on else found.size
+                await self._read_slice(TargetedSlice(found, space[start:end], start))
+                if seconds := self._pauses.after(end - start):
+                    await asyncio.sleep(seconds)
+                start = end
             space = space[found.size :]
 
+    def _pause_in_work(self, size: int) -> None:
+        if seconds := self._pauses.after(size):
+            wait(asyncio.sleep(seconds))
+
     async def _read_slice(self, found: TargetedSlice) -> None:
-        if found.size <= READ_AT_ONCE_BYTES_MAX and self._reader.is_cached(found):
+        if found.size <= STEP_BYTES and self._reader.is_cached(found):
             found.read()
             return
         read: asyncio.Future[bytes | OSError] = asyncio.get_running_loop().create_future()

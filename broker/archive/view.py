@@ -31,6 +31,8 @@ class ArchiveView:
         """None before the first manifest, and after a start until the store has responded."""
         self.error: ArchiveError | None = None
         """Why the copy is out of date."""
+        self.proposed: tuple[str, Manifest] | None = None
+        """What this broker is committing. If that succeeds, it need not be read."""
         self._committed_key = committed_key
         self._topics: dict[bytes, Topic] = {}
         self._listeners: list[Callable[[], object]] = []
@@ -66,7 +68,9 @@ class ArchiveView:
             self._changed.clear()
             key = self._committed_key()
             try:
-                if key is not None and key != self.key:
+                if self.proposed is not None and key == self.proposed[0]:
+                    self.install(*self.proposed)
+                elif key is not None and key != self.key:
                     self.install(key, await read_message(self.store, Manifest, key))
             except ArchiveError as error:
                 if self.error is None:

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n broker/generated/archiving.proto\x12\x12ottla.archiving.v1\"\xa2\x02\n\x07Request\x12(\n\x04hold\x18\x01 \x01(\x0b\x32\x18.ottla.archiving.v1.HoldH\x00\x12.\n\x07release\x18\x02 \x01(\x0b\x32\x1b.ottla.archiving.v1.ReleaseH\x00\x12\x37\n\x0cread_offsets\x18\x03 \x01(\x0b\x32\x1f.ottla.archiving.v1.ReadOffsetsH\x00\x12,\n\x06upload\x18\x04 \x01(\x0b\x32\x1a.ottla.archiving.v1.UploadH\x00\x12\x0f\n\x05\x66lush\x18\x05 \x01(\x08H\x00\x12:\n\trestoring\x18\x14 \x01(\x0b\x32%.ottla.archiving.v1.RestoringQuestionH\x00\x42\t\n\x07request\"\x15\n\x04Hold\x12\r\n\x05token\x18\x01 \x01(\x03\"\x18\n\x07Release\x12\r\n\x05token\x18\x01 \x01(\x03\"~\n\x04Held\x12\x41\n\rleader_epochs\x18\x01 \x03(\x0b\x32*.ottla.archiving.v1.Held.LeaderEpochsEntry\x1a\x33\n\x11LeaderEpochsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\"K\n\x0fTopicPartitions\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x0f\n\x07indexes\x18\x02 \x03(\x05\x12\x15\n\rleader_epochs\x18\x03 \x03(\x05\"B\n\x0bReadOffsets\x12\x33\n\x06topics\x18\x01 \x03(\x0b\x32#.ottla.archiving.v1.TopicPartitions\"L\n\x07Offsets\x12\x17\n\x0fhigh_watermarks\x18\x01 \x03(\x03\x12\x19\n\x11log_start_offsets\x18\x02 \x03(\x03\x12\r\n\x05sizes\x18\x03 \x03(\x03\"`\n\x06Upload\x12\x12\n\ngeneration\x18\x01 \x01(\x03\x12\x17\n\x0f\x64uration_ms_max\x18\x02 \x01(\x05\x12)\n\x06ranges\x18\x03 \x03(\x0b\x32\x19.ottla.archiving.v1.Range\"\xea\x01\n\x05Range\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05index\x18\x02 \x01(\x05\x12\x14\n\x0cleader_epoch\x18\t \x01(\x05\x12\x13\n\x0b\x66rom_offset\x18\x03 \x01(\x03\x12\x11\n\tto_offset\x18\x04 \x01(\x03\x12\x17\n\x0f\x61rchived_offset\x18\x05 \x01(\x03\x12\"\n\x15\x61rchived_leader_epoch\x18\x06 \x01(\x05H\x00\x88\x01\x01\x12\x19\n\x11open_transactions\x18\x07 \x01(\x0c\x12\x10\n\x08is_whole\x18\x08 \x01(\x08\x42\x18\n\x16_archived_leader_epoch\"<\n\x08Uploaded\x12\x30\n\x07results\x18\x01 \x03(\x0b\x32\x1f.ottla.archiving.v1.RangeResult\"a\n\x0bRangeResult\x12\x11\n\tpartition\x18\x01 \x01(\x0c\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x1c\n\x0f\x64iverged_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x12\n\x10_diverged_offset\";\n\x11RestoringQuestion\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x13\n\x0b\x61sks_groups\x18\x02 \x01(\x08\"1\n\tRestoring\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x11\n\tgroup_ids\x18\x02 \x03(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n broker/generated/archiving.proto\x12\x12ottla.archiving.v1\"\xb3\x02\n\x07Request\x12(\n\x04hold\x18\x01 \x01(\x0b\x32\x18.ottla.archiving.v1.HoldH\x00\x12.\n\x07release\x18\x02 \x01(\x0b\x32\x1b.ottla.archiving.v1.ReleaseH\x00\x12\x37\n\x0cread_offsets\x18\x03 \x01(\x0b\x32\x1f.ottla.archiving.v1.ReadOffsetsH\x00\x12,\n\x06upload\x18\x04 \x01(\x0b\x32\x1a.ottla.archiving.v1.UploadH\x00\x12\x0f\n\x05\x66lush\x18\x05 \x01(\x08H\x00\x12\x0f\n\x05hurry\x18\x15 \x01(\x08H\x00\x12:\n\trestoring\x18\x14 \x01(\x0b\x32%.ottla.archiving.v1.RestoringQuestionH\x00\x42\t\n\x07request\"\x15\n\x04Hold\x12\r\n\x05token\x18\x01 \x01(\x03\"\x18\n\x07Release\x12\r\n\x05token\x18\x01 \x01(\x03\"~\n\x04Held\x12\x41\n\rleader_epochs\x18\x01 \x03(\x0b\x32*.ottla.archiving.v1.Held.LeaderEpochsEntry\x1a\x33\n\x11LeaderEpochsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\"K\n\x0fTopicPartitions\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x0f\n\x07indexes\x18\x02 \x03(\x05\x12\x15\n\rleader_epochs\x18\x03 \x03(\x05\"B\n\x0bReadOffsets\x12\x33\n\x06topics\x18\x01 \x03(\x0b\x32#.ottla.archiving.v1.TopicPartitions\"L\n\x07Offsets\x12\x17\n\x0fhigh_watermarks\x18\x01 \x03(\x03\x12\x19\n\x11log_start_offsets\x18\x02 \x03(\x03\x12\r\n\x05sizes\x18\x03 \x03(\x03\"q\n\x06Upload\x12\x12\n\ngeneration\x18\x01 \x01(\x03\x12\x17\n\x0f\x64uration_ms_max\x18\x02 \x01(\x05\x12)\n\x06ranges\x18\x03 \x03(\x0b\x32\x19.ottla.archiving.v1.Range\x12\x0f\n\x07slow_ms\x18\x04 \x01(\x05\"\xea\x01\n\x05Range\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05index\x18\x02 \x01(\x05\x12\x14\n\x0cleader_epoch\x18\t \x01(\x05\x12\x13\n\x0b\x66rom_offset\x18\x03 \x01(\x03\x12\x11\n\tto_offset\x18\x04 \x01(\x03\x12\x17\n\x0f\x61rchived_offset\x18\x05 \x01(\x03\x12\"\n\x15\x61rchived_leader_epoch\x18\x06 \x01(\x05H\x00\x88\x01\x01\x12\x19\n\x11open_transactions\x18\x07 \x01(\x0c\x12\x10\n\x08is_whole\x18\x08 \x01(\x08\x42\x18\n\x16_archived_leader_epoch\"<\n\x08Uploaded\x12\x30\n\x07results\x18\x01 \x03(\x0b\x32\x1f.ottla.archiving.v1.RangeResult\"a\n\x0bRangeResult\x12\x11\n\tpartition\x18\x01 \x01(\x0c\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x1c\n\x0f\x64iverged_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x12\n\x10_diverged_offset\";\n\x11RestoringQuestion\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x13\n\x0b\x61sks_groups\x18\x02 \x01(\x08\"1\n\tRestoring\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x11\n\tgroup_ids\x18\x02 \x03(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,31 +34,31 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HELD_LEADEREPOCHSENTRY']._loaded_options = None
   _globals['_HELD_LEADEREPOCHSENTRY']._serialized_options = b'8\001'
   _globals['_REQUEST']._serialized_start=57
-  _globals['_REQUEST']._serialized_end=347
-  _globals['_HOLD']._serialized_start=349
-  _globals['_HOLD']._serialized_end=370
-  _globals['_RELEASE']._serialized_start=372
-  _globals['_RELEASE']._serialized_end=396
-  _globals['_HELD']._serialized_start=398
-  _globals['_HELD']._serialized_end=524
-  _globals['_HELD_LEADEREPOCHSENTRY']._serialized_start=473
-  _globals['_HELD_LEADEREPOCHSENTRY']._serialized_end=524
-  _globals['_TOPICPARTITIONS']._serialized_start=526
-  _globals['_TOPICPARTITIONS']._serialized_end=601
-  _globals['_READOFFSETS']._serialized_start=603
-  _globals['_READOFFSETS']._serialized_end=669
-  _globals['_OFFSETS']._serialized_start=671
-  _globals['_OFFSETS']._serialized_end=747
-  _globals['_UPLOAD']._serialized_start=749
-  _globals['_UPLOAD']._serialized_end=845
-  _globals['_RANGE']._serialized_start=848
-  _globals['_RANGE']._serialized_end=1082
-  _globals['_UPLOADED']._serialized_start=1084
-  _globals['_UPLOADED']._serialized_end=1144
-  _globals['_RANGERESULT']._serialized_start=1146
-  _globals['_RANGERESULT']._serialized_end=1243
-  _globals['_RESTORINGQUESTION']._serialized_start=1245
-  _globals['_RESTORINGQUESTION']._serialized_end=1304
-  _globals['_RESTORING']._serialized_start=1306
-  _globals['_RESTORING']._serialized_end=1355
+  _globals['_REQUEST']._serialized_end=364
+  _globals['_HOLD']._serialized_start=366
+  _globals['_HOLD']._serialized_end=387
+  _globals['_RELEASE']._serialized_start=389
+  _globals['_RELEASE']._serialized_end=413
+  _globals['_HELD']._serialized_start=415
+  _globals['_HELD']._serialized_end=541
+  _globals['_HELD_LEADEREPOCHSENTRY']._serialized_start=490
+  _globals['_HELD_LEADEREPOCHSENTRY']._serialized_end=541
+  _globals['_TOPICPARTITIONS']._serialized_start=543
+  _globals['_TOPICPARTITIONS']._serialized_end=618
+  _globals['_READOFFSETS']._serialized_start=620
+  _globals['_READOFFSETS']._serialized_end=686
+  _globals['_OFFSETS']._serialized_start=688
+  _globals['_OFFSETS']._serialized_end=764
+  _globals['_UPLOAD']._serialized_start=766
+  _globals['_UPLOAD']._serialized_end=879
+  _globals['_RANGE']._serialized_start=882
+  _globals['_RANGE']._serialized_end=1116
+  _globals['_UPLOADED']._serialized_start=1118
+  _globals['_UPLOADED']._serialized_end=1178
+  _globals['_RANGERESULT']._serialized_start=1180
+  _globals['_RANGERESULT']._serialized_end=1277
+  _globals['_RESTORINGQUESTION']._serialized_start=1279
+  _globals['_RESTORINGQUESTION']._serialized_end=1338
+  _globals['_RESTORING']._serialized_start=1340
+  _globals['_RESTORING']._serialized_end=1389
 # @@protoc_insertion_point(module_scope)

@@ -27,9 +27,12 @@ class Request(_message.Message):
     READ_OFFSETS_FIELD_NUMBER: _builtins.int
     UPLOAD_FIELD_NUMBER: _builtins.int
     FLUSH_FIELD_NUMBER: _builtins.int
+    HURRY_FIELD_NUMBER: _builtins.int
     RESTORING_FIELD_NUMBER: _builtins.int
     flush: _builtins.bool
     """To the coordinator, from a broker that stops: make a restore point. The response is empty."""
+    hurry: _builtins.bool
+    """End the pauses of the upload that is under way. The response is empty."""
     @_builtins.property
     def hold(self) -> Global___Hold: ...
     @_builtins.property
@@ -48,13 +51,14 @@ class Request(_message.Message):
         read_offsets: Global___ReadOffsets | None = ...,
         upload: Global___Upload | None = ...,
         flush: _builtins.bool = ...,
+        hurry: _builtins.bool = ...,
         restoring: Global___RestoringQuestion | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["flush", b"flush", "hold", b"hold", "read_offsets", b"read_offsets", "release", b"release", "request", b"request", "restoring", b"restoring", "upload", b"upload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["flush", b"flush", "hold", b"hold", "hurry", b"hurry", "read_offsets", b"read_offsets", "release", b"release", "request", b"request", "restoring", b"restoring", "upload", b"upload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["flush", b"flush", "hold", b"hold", "read_offsets", b"read_offsets", "release", b"release", "request", b"request", "restoring", b"restoring", "upload", b"upload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["flush", b"flush", "hold", b"hold", "hurry", b"hurry", "read_offsets", b"read_offsets", "release", b"release", "request", b"request", "restoring", b"restoring", "upload", b"upload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_request: _TypeAlias = _typing.Literal["hold", "release", "read_offsets", "upload", "flush", "restoring"]  # noqa: Y015
+    _WhichOneofReturnType_request: _TypeAlias = _typing.Literal["hold", "release", "read_offsets", "upload", "flush", "hurry", "restoring"]  # noqa: Y015
     _WhichOneofArgType_request: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_request) -> _WhichOneofReturnType_request | None: ...
 
@@ -232,10 +236,13 @@ class Upload(_message.Message):
     GENERATION_FIELD_NUMBER: _builtins.int
     DURATION_MS_MAX_FIELD_NUMBER: _builtins.int
     RANGES_FIELD_NUMBER: _builtins.int
+    SLOW_MS_FIELD_NUMBER: _builtins.int
     generation: _builtins.int
     """Of the manifest that is being prepared."""
     duration_ms_max: _builtins.int
     """No object is begun after this time."""
+    slow_ms: _builtins.int
+    """For this long, the leader works in small steps with pauses, so that it delays no producer."""
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___Range]: ...
     def __init__(
@@ -244,10 +251,11 @@ class Upload(_message.Message):
         generation: _builtins.int = ...,
         duration_ms_max: _builtins.int = ...,
         ranges: _abc.Iterable[Global___Range] | None = ...,
+        slow_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_ms_max", b"duration_ms_max", "generation", b"generation", "ranges", b"ranges"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_ms_max", b"duration_ms_max", "generation", b"generation", "ranges", b"ranges", "slow_ms", b"slow_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -47,8 +47,11 @@ class Scanner:
         self._leader_epoch = -1
         self._note_open()
 
-    def add(self, batches: Buffer, timestamp_ms: int) -> Extent:
+    def add(
+        self, batches: Buffer, timestamp_ms: int, on_batch: Callable[[int], None] | None = None
+    ) -> Extent:
         """Append the extent of one or more whole batches, and return it without a location.
+        `on_batch` is called with the size of each.
 
         DecodeError: a batch is damaged or out of order. The scanner is then of no more use.
         """
@@ -71,6 +74,8 @@ class Scanner:
                 self._note_transactional(extent, batches, position, header)
             max_timestamp = max(max_timestamp, header.max_timestamp)
             offset, size = header.next_offset, position + header.size
+            if on_batch is not None:
+                on_batch(header.size)
         if size != len(batches) or offset <= extent.base_offset:
             raise DecodeError(f"the batch after offset {offset} is incomplete")
         extent.end_offset = partition.end_offset = offset

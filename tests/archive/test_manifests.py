@@ -96,3 +96,15 @@ async def test_a_cluster_leaves_the_archive_of_another_alone_and_keeps_its_recor
         logs = [replica.log for replica in world.log(topic).replicas.values()]
         assert all(len(log.segments) > 2 and log.log_start_offset == 0 for log in logs)
     world.store.objects.clear()
+
+
+@story()
+async def test_a_routine_manifest_needs_one_proof_and_its_writer_does_not_read_it(
+    world: Story,
+) -> None:
+    await world.manifests(3)
+    node = world.node(1)
+    proofs, downloaded = node.client.catch_up._sent, node.archive.counts.downloaded_bytes
+    await world.manifests(5)
+    assert node.client.catch_up._sent - proofs < 2 * 5  # each sweep needs one too
+    assert node.archive.counts.downloaded_bytes == downloaded

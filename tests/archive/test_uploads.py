@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from storage.checkpoints import Checkpoints
 from storage.log import Log
 from storage.vfs import OpenMode
@@ -133,3 +135,23 @@ async def test_a_store_that_hangs_is_a_problem(world: Story) -> None:
     world.store.hold("put", "")
     await asyncio.sleep(10)
     assert "very slow" in str([problem for archive in archives for problem in archive.problems()])
+
+
+@pytest.mark.parametrize("waits", ["nobody", "operator", "stopping broker"])
+@story(lag_ms_max=12_000)
+async def test_an_upload_is_slow_until_somebody_waits_for_it(world: Story, waits: str) -> None:
+    await world.manifests(2)
+    archives = [world.node(broker_id).archive for broker_id in world.brokers]
+    await world.until(lambda: any(one._uploader._is_uploading for one in archives), "no upload")
+    generation, began = world.generation, asyncio.get_running_loop().time()
+    await asyncio.sleep(0.1)
+    if waits == "operator":
+        await world.on(1, archives[0].create_point("now"))
+    elif waits == "stopping broker":
+        await world.on(2, archives[1].flush())
+    else:
+        await asyncio.sleep(0.5)
+        assert world.generation == generation
+        return
+    assert world.generation == generation + 2
+    assert asyncio.get_running_loop().time() - began < 0.5

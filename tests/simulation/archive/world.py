@@ -30,7 +30,7 @@ from tests.simulation.world import World
 _SMALL = (
     (packing, {"PAGE_EXTENTS": 4}),
     (Server, {"object_bytes_max": 4_000}),
-    (uploader, {"EXTENT_BYTES_MAX": 1_500, "SMALL_EXTENT_BYTES": 700}),
+    (uploader, {"EXTENT_BYTES_MAX": 1_500, "SMALL_EXTENT_BYTES": 700, "STEP_BYTES": 400}),
     (planning, {"SMALL_EXTENT_BYTES": 700, "MERGED_EXTENTS_MIN": 2}),
     (coordinator, {"SWEEP_GENERATIONS": 3, "UPLOAD_MS_MIN": 300}),
 )
