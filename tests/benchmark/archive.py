@@ -2,6 +2,7 @@
 
     cost       a producer's throughput and latency, with and without a backup in turn
     latency    a producer's latency with the default lag, with and without a backup in turn
+    sustained  a producer's throughput with the default lag, with and without a backup in turn
     read       a consumer that reads from the archive, and a plain download in turn
     restore    the time until a restored cluster serves, and memory, at two sizes
     requests   what a broker with many busy partitions sends to the store
@@ -116,6 +117,47 @@ def latency(size: Size, folder: Path, kind: str) -> list[Measure]:
                 topic = cluster.fresh_topic(partitions=PARTITIONS)
                 measures[is_on].values.append(_p99(cluster, topic, seconds))
     return list(measures.values())
+
+
+def sustained(size: Size, folder: Path, kind: str) -> list[Measure]:
+    """One interval between manifests fills the logs, and the next one is measured. In that one, the
+    brokers upload about as much as they receive. It needs up to 30 GB of disk."""
+    rates = {
+        is_on: Measure(f"produce 1 KB, acks=all, {label}", "MB/s", False)
+        for is_on, label in ((False, "no archive"), (True, "with backup"))
+    }
+    share = Measure("throughput with backup, of that without", "%", False, "at least 90")
+    uploaded = Measure("uploaded meanwhile, of what was produced", "%", False, "about 100")
+    for number in range(min(size.rounds, 5)):
+        for is_on in (True, False) if number % 2 else (False, True):
+            os.sync()
+            with (
+                _store("folder", folder) as url,
+                Cluster(3, archive=url if is_on else None, settings={LAG: size.lag_ms}) as cluster,
+            ):
+                topic, brokers = cluster.fresh_topic(partitions=PARTITIONS), Brokers(cluster)
+                _produce_for_interval(cluster, topic, size)
+                stored, cpu = _stored_mb(folder), brokers.cpu_seconds()
+                megabytes, seconds = _produce_for_interval(cluster, topic, size)
+                rates[is_on].values.append(megabytes / seconds)
+                rates[is_on].cpu_seconds.append((brokers.cpu_seconds() - cpu) * 1_000 / megabytes)
+                if is_on:
+                    uploaded.values.append(100 * (_stored_mb(folder) - stored) / megabytes)
+        share.values.append(100 * rates[True].values[-1] / rates[False].values[-1])
+    return [*rates.values(), share, uploaded]
+
+
+def _produce_for_interval(cluster: Cluster, topic: str, size: Size) -> tuple[int, float]:
+    """Returns the megabytes and the seconds."""
+    began, megabytes, step_mb = time.monotonic(), 0, size.produced_mb // 2
+    while time.monotonic() - began < size.lag_ms / 2_000:
+        librdkafka.produce(cluster.bootstrap, topic, 1_000, step_mb * 1_000, {})
+        megabytes += step_mb
+    return megabytes, time.monotonic() - began
+
+
+def _stored_mb(folder: Path) -> float:
+    return sum(path.stat().st_size for path in folder.glob("**/data/**/*") if path.is_file()) / MB
 
 
 def read(size: Size, folder: Path, kind: str) -> list[Measure]:
@@ -281,7 +323,7 @@ def _requests(cluster: Cluster) -> float:
     return float(count)
 
 
-PARTS = {part.__name__: part for part in (cost, latency, read, restore, requests)}
+PARTS = {part.__name__: part for part in (cost, latency, sustained, read, restore, requests)}
 
 
 def main() -> None:
