@@ -54,14 +54,21 @@ class Commits(Protocol):
 
 
 class _Pauses:
-    """Spreads the work for `expected_bytes` over `slow_ms`. After that time there is no pause, nor
+    """Spreads the work of an upload over `slow_ms`. After that time there is no pause, nor
     is there one if it would be shorter than a millisecond."""
 
-    def __init__(self, clock: Clock, slow_ms: int, expected_bytes: int) -> None:
-        self.total_bytes = 0
+    def __init__(self, clock: Clock, slow_ms: int) -> None:
         self._clock = clock
-        self._pause_ms = min(slow_ms // (expected_bytes // STEP_BYTES + 1), PAUSE_MS_MAX)
-        self._ends_ms = clock.now_ms() + (slow_ms if self._pause_ms else 0)
+        self._slow_ms = slow_ms
+        self._ends_ms = clock.now_ms() + slow_ms
+        self._pause_ms = 0
+        self._bytes = 0
+
+    def expect(self, size: int) -> None:
+        """The upload has about `size` bytes, each of which is read and then checked."""
+        self._pause_ms = min(self._slow_ms // (2 * size // STEP_BYTES + 1), PAUSE_MS_MAX)
+        if not self._pause_ms:
+            self.end()
 
     @property
     def are_on(self) -> bool:
@@ -72,8 +79,8 @@ class _Pauses:
 
     def after(self, size: int) -> float:
         """The seconds to pause after the work for `size` more bytes; usually 0."""
-        before, self.total_bytes = self.total_bytes, self.total_bytes + size
-        steps = self.total_bytes // STEP_BYTES - before // STEP_BYTES
+        before, self._bytes = self._bytes, self._bytes + size
+        steps = self._bytes // STEP_BYTES - before // STEP_BYTES
         return steps * self._pause_ms / 1000 if steps and self.are_on else 0
 
 
@@ -103,7 +110,7 @@ class Uploader:
         self._check_store = check_store
         self._is_uploading = False
         self._spare = SpareBuffers()
-        self._pauses = _Pauses(clock, 0, 0)
+        self._pauses = _Pauses(clock, 0)
 
     async def serve(self, request: pb.Request) -> bytes:
         """Raises ProtocolError."""
@@ -151,12 +158,14 @@ class Uploader:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "an earlier upload is under way")
         self._is_uploading = True
         ends_ms = self._clock.now_ms() + request.duration_ms_max
-        self._pauses = _Pauses(self._clock, request.slow_ms, self._pauses.total_bytes)
+        self._pauses = _Pauses(self._clock, request.slow_ms)
         new_key = partial(self._new_key, request.generation)
         small, large = Packer(self._store, new_key), Packer(self._store, new_key, self._spare)
         response, topic_id = pb.Uploaded(), b""
         try:
             await self._check_store()
+            if request.slow_ms:
+                self._pauses.expect(await Work(partial(self._estimate_bytes, request)))
             for number, wanted in enumerate(request.ranges):
                 if number and self._clock.now_ms() >= ends_ms:
                     break
@@ -176,6 +185,17 @@ class Uploader:
             small.close()
             large.close()
         return response
+
+    def _estimate_bytes(self, request: pb.Upload) -> int:
+        """Assumes that the records of a log have equal sizes."""
+        size = 0
+        for wanted in paced(request.ranges):
+            with contextlib.suppress(ProtocolError):
+                log = self._led(wanted.topic_id, wanted.index, wanted.leader_epoch).usable_log
+                offsets = max(log.log_end_offset - log.log_start_offset, 1)
+                count = min(max(wanted.to_offset - wanted.from_offset, 0), offsets)
+                size += log.size_bytes * count // offsets
+        return size
 
     async def _try_range(
         self, wanted: pb.Range, packers: tuple[Packer, Packer], ends_ms: int

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from unittest import mock
 
 import pytest
 
+from broker.archive import uploader
 from storage.checkpoints import Checkpoints
 from storage.log import Log
 from storage.vfs import OpenMode
@@ -155,3 +157,14 @@ async def test_an_upload_is_slow_until_somebody_waits_for_it(world: Story, waits
         return
     assert world.generation == generation + 2
     assert asyncio.get_running_loop().time() - began < 0.5
+
+
+@story(lag_ms_max=12_000)
+async def test_a_large_upload_loses_no_time_in_pauses(world: Story) -> None:
+    await world.manifests(2)
+    archives = [world.node(broker_id).archive for broker_id in world.brokers]
+    with mock.patch.object(uploader, "STEP_BYTES", 1):  # each log now has thousands of steps
+        await world.until(lambda: any(one._uploader._is_uploading for one in archives), "no upload")
+        generation = world.generation
+        await asyncio.sleep(0.6)
+    assert world.generation == generation + 1

@@ -121,7 +121,8 @@ def latency(size: Size, folder: Path, kind: str) -> list[Measure]:
 
 def sustained(size: Size, folder: Path, kind: str) -> list[Measure]:
     """One interval between manifests fills the logs, and the next one is measured. In that one, the
-    brokers upload about as much as they receive. It needs up to 30 GB of disk."""
+    brokers upload about as much as they receive. It needs up to 30 GB of disk. The CPU time
+    is for each GB."""
     rates = {
         is_on: Measure(f"produce 1 KB, acks=all, {label}", "MB/s", False)
         for is_on, label in ((False, "no archive"), (True, "with backup"))
