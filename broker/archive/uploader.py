@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
+from broker.archive.extent_copy import ExtentCopy, Pauses
 from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -19,8 +20,6 @@ from storage.archive.packing import EXTENT_BYTES_MAX, Packer, Scanner, SpareBuff
 from storage.archive.store import ArchiveError, Store
 from storage.generated.archive_pb2 import Partition as ArchivedPartition
 from storage.lookups import when_cached
-from storage.pace import wait
-from storage.slices import TargetedSlice
 from storage.time_slicing import ITEMS_PER_TURN, Work, paced
 
 if TYPE_CHECKING:
@@ -33,11 +32,6 @@ SMALL_EXTENT_BYTES: Final = 1024 * 1024
 be deleted."""
 OWN_OBJECT_BYTES: Final = 16 * 1024 * 1024
 """An object of this size ends with its topic, so that retention frees it as a whole."""
-STEP_BYTES: Final = 128 * 1024
-"""The event loop reads this much itself, if it is in the page cache."""
-PAUSE_MS_MAX: Final = 10
-"""A slow upload pauses after it has read STEP_BYTES, and after it has checked as many. A whole
-extent at once would take 15 ms from producers."""
 
 
 class Replicas(Protocol):
@@ -51,37 +45,6 @@ class Commits(Protocol):
 
     async def hold(self, token: Hashable) -> dict[int, int]: ...
     def release(self, token: Hashable) -> dict[int, int]: ...
-
-
-class _Pauses:
-    """Spreads the work of an upload over `slow_ms`. After that time there is no pause, nor
-    is there one if it would be shorter than a millisecond."""
-
-    def __init__(self, clock: Clock, slow_ms: int) -> None:
-        self._clock = clock
-        self._slow_ms = slow_ms
-        self._ends_ms = clock.now_ms() + slow_ms
-        self._pause_ms = 0
-        self._bytes = 0
-
-    def expect(self, size: int) -> None:
-        """The upload has about `size` bytes, each of which is read and then checked."""
-        self._pause_ms = min(self._slow_ms // (2 * size // STEP_BYTES + 1), PAUSE_MS_MAX)
-        if not self._pause_ms:
-            self.end()
-
-    @property
-    def are_on(self) -> bool:
-        return self._clock.now_ms() < self._ends_ms
-
-    def end(self) -> None:
-        self._ends_ms = self._clock.now_ms()
-
-    def after(self, size: int) -> float:
-        """The seconds to pause after the work for `size` more bytes; usually 0."""
-        before, self._bytes = self._bytes, self._bytes + size
-        steps = self._bytes // STEP_BYTES - before // STEP_BYTES
-        return steps * self._pause_ms / 1000 if steps and self.are_on else 0
 
 
 class Uploader:
@@ -110,7 +73,7 @@ class Uploader:
         self._check_store = check_store
         self._is_uploading = False
         self._spare = SpareBuffers()
-        self._pauses = _Pauses(clock, 0)
+        self._pauses = Pauses(clock, 0)
 
     async def serve(self, request: pb.Request) -> bytes:
         """Raises ProtocolError."""
@@ -158,7 +121,7 @@ class Uploader:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "an earlier upload is under way")
         self._is_uploading = True
         ends_ms = self._clock.now_ms() + request.duration_ms_max
-        self._pauses = _Pauses(self._clock, request.slow_ms)
+        self._pauses = Pauses(self._clock, request.slow_ms)
         new_key = partial(self._new_key, request.generation)
         small, large = Packer(self._store, new_key), Packer(self._store, new_key, self._spare)
         response, topic_id = pb.Uploaded(), b""
@@ -226,17 +189,18 @@ class Uploader:
         known = ArchivedPartition.FromString(b"" if has_gap else wanted.open_transactions)
         known_offset = 0 if wanted.is_whole else wanted.archived_offset
         scanner = Scanner(offset, known_offset, known.open_transactions)
+        # A truncation needs another leader epoch.
+        check_leader = partial(self._led, wanted.topic_id, wanted.index, wanted.leader_epoch)
         while slices := await self._find_extent(
             log, wanted, max(scanner.partition.end_offset, start_offset)
         ):
             size = sum(found.size for found in slices)
             packer = packers[size >= SMALL_EXTENT_BYTES]
-            await self._read(slices, batches := await packer.reserve(size))
-            # A truncation needs another leader epoch.
-            self._led(wanted.topic_id, wanted.index, wanted.leader_epoch)
+            batches = await packer.reserve(size)
+            copy = ExtentCopy(slices, batches, self._reader, self._pauses, check_leader)
             timestamp_ms = client_timestamp_ms(self._clock)
-            extent = await Work(partial(scanner.add, batches, timestamp_ms, self._pause_in_work))
-            extent.location.CopyFrom(packer.add_reserved(batches))
+            extent = await Work(partial(scanner.add, batches, timestamp_ms, copy.load))
+            extent.location.CopyFrom(packer.add_reserved(size, copy.crc32c))
             is_ahead = extent.end_offset > wanted.archived_offset
             if is_ahead and not wanted.is_whole and self._clock.now_ms() >= ends_ms:
                 break
@@ -271,30 +235,6 @@ class Uploader:
             end_offset=min(wanted.to_offset, partition.high_watermark),
             at_least_one=not size,
         )
-
-    async def _read(self, slices: list[LogSlice], space: memoryview) -> None:
-        for found in slices:
-            start = 0
-            while start < found.size:
-                end = min(start + STEP_BYTES, found.size) if self._pauses.are_on else found.size
-                await self._read_slice(TargetedSlice(found, space[start:end], start))
-                if seconds := self._pauses.after(end - start):
-                    await asyncio.sleep(seconds)
-                start = end
-            space = space[found.size :]
-
-    def _pause_in_work(self, size: int) -> None:
-        if seconds := self._pauses.after(size):
-            wait(asyncio.sleep(seconds))
-
-    async def _read_slice(self, found: TargetedSlice) -> None:
-        if found.size <= STEP_BYTES and self._reader.is_cached(found):
-            found.read()
-            return
-        read: asyncio.Future[bytes | OSError] = asyncio.get_running_loop().create_future()
-        self._reader.read(found, lambda outcome: None if read.done() else read.set_result(outcome))
-        if isinstance(outcome := await read, OSError):
-            raise outcome
 
 
 def _is_settled(partition: Partition) -> bool:

@@ -11,7 +11,7 @@ from typing import Final
 from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
-from ottla.record.batch import BatchHeader, crc_matches, iter_headers
+from ottla.record.batch import HEADER_SIZE, BatchHeader, crc_matches, iter_headers
 from ottla.record.control import ControlRecordType
 from storage.archive.store import Store, StoreError
 from storage.generated.archive_pb2 import Extent, Location, OpenTransaction, Page, Partition
@@ -48,10 +48,10 @@ class Scanner:
         self._note_open()
 
     def add(
-        self, batches: Buffer, timestamp_ms: int, on_batch: Callable[[int], None] | None = None
+        self, batches: Buffer, timestamp_ms: int, load: Callable[[int], None] = lambda _: None
     ) -> Extent:
         """Append the extent of one or more whole batches, and return it without a location.
-        `on_batch` is called with the size of each.
+        `load` is called with a position before any byte below it is used.
 
         DecodeError: a batch is damaged or out of order. The scanner is then of no more use.
         """
@@ -60,7 +60,9 @@ class Scanner:
         # Deleting records may have cut into the very first batch.
         offset = partition.end_offset if len(partition.extents) > 1 else 0
         max_timestamp, size = -1, 0
+        load(HEADER_SIZE)
         for position, header in paced(iter_headers(batches)):
+            load(position + header.size + HEADER_SIZE)
             if not crc_matches(batches, position, header):
                 raise DecodeError(f"the batch at offset {header.base_offset} has a wrong CRC")
             if header.base_offset < offset or 0 <= header.leader_epoch < self._leader_epoch:
@@ -74,8 +76,6 @@ class Scanner:
                 self._note_transactional(extent, batches, position, header)
             max_timestamp = max(max_timestamp, header.max_timestamp)
             offset, size = header.next_offset, position + header.size
-            if on_batch is not None:
-                on_batch(header.size)
         if size != len(batches) or offset <= extent.base_offset:
             raise DecodeError(f"the batch after offset {offset} is incomplete")
         extent.end_offset = partition.end_offset = offset
@@ -172,8 +172,8 @@ class Packer:
         self._storing: asyncio.Task[None] | None = None
 
     async def add(self, data: bytes) -> Location:
-        (space := await self.reserve(len(data)))[:] = data
-        return self.add_reserved(space)
+        (await self.reserve(len(data)))[:] = data
+        return self.add_reserved(len(data), crc32c(data))
 
     async def reserve(self, size: int) -> memoryview:
         """The place of the next bytes. Fill it and call `add_reserved`, or forget it."""
@@ -184,10 +184,10 @@ class Packer:
             self._buffer = (self._spare or SpareBuffers()).take(capacity)
         return memoryview(self._buffer)[self.size : self.size + size]
 
-    def add_reserved(self, space: memoryview) -> Location:
+    def add_reserved(self, size: int, crc: int) -> Location:
         self._key = self._key or self._new_key()
-        position, self.size = self.size, self.size + len(space)
-        return Location(key=self._key, position=position, size=len(space), crc32c=crc32c(space))
+        position, self.size = self.size, self.size + size
+        return Location(key=self._key, position=position, size=size, crc32c=crc)
 
     async def end_object(self) -> None:
         if self._key and self._buffer is not None:

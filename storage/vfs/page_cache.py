@@ -89,6 +89,14 @@ def is_cached(descriptor: int, position: int, size: int = 1) -> bool:
     return True
 
 
+def read_cached_into(file: VfsFile, target: memoryview, position: int) -> int:
+    """Fill as much of `target` as is certain to need no disk, and return the number of bytes."""
+    try:
+        return _read_into(file.fileno(), (target,), position) or 0
+    except io.UnsupportedOperation:  # a file in memory
+        return 0
+
+
 def read_into(file: VfsFile, target: memoryview, position: int) -> int:
     """Fill `target`, and return the number of bytes. It is smaller if the file ends. Blocks."""
     count = 0

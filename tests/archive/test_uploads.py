@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from broker.archive import uploader
+from broker.archive import extent_copy
 from storage.checkpoints import Checkpoints
 from storage.log import Log
 from storage.vfs import OpenMode
@@ -163,7 +163,7 @@ async def test_an_upload_is_slow_until_somebody_waits_for_it(world: Story, waits
 async def test_a_large_upload_loses_no_time_in_pauses(world: Story) -> None:
     await world.manifests(2)
     archives = [world.node(broker_id).archive for broker_id in world.brokers]
-    with mock.patch.object(uploader, "STEP_BYTES", 1):  # each log now has thousands of steps
+    with mock.patch.object(extent_copy, "STEP_BYTES", 1):  # each log now has thousands of steps
         await world.until(lambda: any(one._uploader._is_uploading for one in archives), "no upload")
         generation = world.generation
         await asyncio.sleep(0.6)

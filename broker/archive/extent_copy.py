@@ -1,0 +1,120 @@
+"""Copies the batches of an extent from a log into an object, in steps that delay no producer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Final
+
+from crc32c import crc32c
+
+from ottla.core.clock import Clock
+from storage.pace import wait
+from storage.slices import LogSlice, TargetedSlice
+from storage.time_slicing import FREE_STEPS, pause
+from storage.vfs import read_cached_into
+
+if TYPE_CHECKING:
+    from broker.replication.cold_reads import SliceReader
+
+STEP_BYTES: Final = 128 * 1024
+"""A slow upload pauses after this much. A whole extent at once would take 15 ms from producers."""
+STEPS_AT_ONCE: Final = 4
+"""Of an upload without pauses. Together they still fit into the CPU's cache."""
+PAUSE_MS_MIN: Final = 2
+PAUSE_MS_MAX: Final = 20
+
+
+class Pauses:
+    """Spreads the work of an upload over `slow_ms`. After that time there is no pause, nor
+    is there one if it would be shorter than PAUSE_MS_MIN."""
+
+    def __init__(self, clock: Clock, slow_ms: int) -> None:
+        self._clock = clock
+        self._slow_ms = slow_ms
+        self._ends_ms = clock.now_ms() + slow_ms
+        self._pause_ms = 0
+        self._bytes = 0
+
+    def expect(self, size: int) -> None:
+        """The upload has about `size` bytes."""
+        self._pause_ms = min(self._slow_ms // (size // STEP_BYTES + 1), PAUSE_MS_MAX)
+        if self._pause_ms < PAUSE_MS_MIN:
+            self.end()
+
+    @property
+    def are_on(self) -> bool:
+        return self._clock.now_ms() < self._ends_ms
+
+    def end(self) -> None:
+        self._ends_ms = self._clock.now_ms()
+
+    def after(self, size: int) -> float:
+        """The seconds to pause after the work for `size` more bytes; usually 0."""
+        before, self._bytes = self._bytes, self._bytes + size
+        steps = self._bytes // STEP_BYTES - before // STEP_BYTES
+        return steps * self._pause_ms / 1000 if steps and self.are_on else 0
+
+
+class ExtentCopy:
+    """Fills `target` with the bytes of `slices`, just ahead of the scanner that checks them.
+
+    The checksums therefore find the bytes in the CPU's cache. The event loop copies what is in the
+    page cache, and a thread of `reader` copies the rest.
+
+    `check_leader` runs after each read, and raises if the log may have been truncated. The bytes of
+    such a log must not count as damage.
+    """
+
+    def __init__(
+        self,
+        slices: Iterable[LogSlice],
+        target: memoryview,
+        reader: SliceReader,
+        pauses: Pauses,
+        check_leader: Callable[[], object],
+    ) -> None:
+        self.crc32c = 0
+        """Of the bytes that are loaded."""
+        self._slices = deque(slices)
+        self._target = target
+        self._reader = reader
+        self._pauses = pauses
+        self._check_leader = check_leader
+        self._slice_start = 0  # the three are positions in `target`
+        self._read_end = 0
+        self._loaded_end = 0
+
+    def load(self, size: int) -> None:
+        """Provide the first `size` bytes, or all. Only for use inside a `Work`. OSError."""
+        while (start := self._loaded_end) < size and start < len(self._target):
+            end = start + STEP_BYTES * (1 if self._pauses.are_on else STEPS_AT_ONCE)
+            if start == self._read_end:
+                self._read(end - start)
+            end = self._loaded_end = min(end, self._read_end)
+            self.crc32c = crc32c(self._target[start:end], self.crc32c, gil_release_mode=0)
+            if seconds := self._pauses.after(end - start):
+                wait(asyncio.sleep(seconds))
+            else:
+                pause(FREE_STEPS)
+
+    def _read(self, size: int) -> None:
+        """Read up to `size` bytes from the page cache, or else the rest of the slice."""
+        found, start = self._slices[0], self._read_end - self._slice_start
+        rest = self._target[self._read_end : self._slice_start + found.size]
+        count = read_cached_into(found.file, rest[:size], found.position + start)
+        if not count:
+            wait(self._read_in_thread(TargetedSlice(found, rest, start)))
+            count = len(rest)
+        self._check_leader()
+        self._read_end += count
+        if count == len(rest):
+            self._slices.popleft()
+            self._slice_start = self._read_end
+
+    async def _read_in_thread(self, found: TargetedSlice) -> None:
+        read: asyncio.Future[bytes | OSError] = asyncio.get_running_loop().create_future()
+        self._reader.read(found, lambda outcome: None if read.done() else read.set_result(outcome))
+        if isinstance(outcome := await read, OSError):
+            raise outcome
