@@ -6,17 +6,17 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeAlias
 
+from broker.common.direct_future import DirectFuture
 from broker.replication.partition_machine import PartitionMachine
 from ottla.core.errors import ErrorCode, ProtocolError
 
 OnDone: TypeAlias = Callable[[asyncio.Future[None]], object]
 
 
-class _Wait(asyncio.Future[None]):
-    """Reports its end by plain calls. A done callback would cost each commit a turn of the loop."""
+class _Wait(DirectFuture[None]):
+    """Leaves the machine when it is cancelled."""
 
-    __slots__ = ("on_done", "owner", "waiter")
-    on_done: OnDone | None
+    __slots__ = ("owner", "waiter")
     owner: CommitFutures
     waiter: int
 
@@ -24,10 +24,7 @@ class _Wait(asyncio.Future[None]):
         if self.done():
             return False
         self.owner.forget(self.waiter)
-        super().cancel(msg)
-        if self.on_done is not None:
-            self.on_done(self)
-        return True
+        return super().cancel(msg)
 
 
 def call_when_done(future: asyncio.Future[None], on_done: OnDone) -> None:
@@ -96,16 +93,10 @@ class CommitFutures:
 
     def release(self, waiters: tuple[int, ...]) -> None:
         for waiter in waiters:
-            future = self._futures.pop(waiter, None)
-            if future is not None and not future.done():
-                future.set_result(None)
-                if future.on_done is not None:
-                    future.on_done(future)
+            if (future := self._futures.pop(waiter, None)) is not None:
+                future.finish(None)
 
     def fail(self, waiters: tuple[int, ...], code: ErrorCode) -> None:
         for waiter in waiters:
-            future = self._futures.pop(waiter, None)
-            if future is not None and not future.done():
-                future.set_exception(ProtocolError(code))
-                if future.on_done is not None:
-                    future.on_done(future)
+            if (future := self._futures.pop(waiter, None)) is not None:
+                future.fail(ProtocolError(code))

@@ -35,6 +35,7 @@ from broker.api.discovery.endpoints import leader_hint
 from broker.api.handlers.spec import CloseConnection, HandlerSpec, Reply, RequestContext
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.access import Access, Operation, ResourceType
+from broker.common.direct_future import DirectFuture
 from broker.coordinators.transactions.admission import BatchOrigin
 from broker.replication.commit_futures import call_when_done
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
@@ -256,7 +257,8 @@ class _Commit:
         timeout_ms: int,
     ) -> None:
         loop = waiting[0][0].get_loop()  # `get_running_loop` costs a system call in Python 3.11
-        self.future: asyncio.Future[ProduceResponse] = loop.create_future()
+        self.future: DirectFuture[ProduceResponse] = DirectFuture(loop=loop)
+        self.future.on_done = None
         self._services = services
         self._response = response
         self._version = version
@@ -281,8 +283,8 @@ class _Commit:
                 detach(self._respond)
             elif self._has_failed:
                 self._respond()
-            elif not self.future.done():
-                self.future.set_result(self._response)
+            else:
+                self.future.finish(self._response)
 
     def expire(self) -> None:
         self._left = -1  # the callbacks that are still to come must not respond again
@@ -309,8 +311,7 @@ class _Commit:
                 self._fail(result, error.code, error.message)
             else:
                 self._fail(result, ErrorCode.UNKNOWN_SERVER_ERROR, str(error))
-        if not self.future.done():  # a lost connection cancels it
-            self.future.set_result(self._response)
+        self.future.finish(self._response)
 
     def _fail(self, result: PartitionProduceResponse, code: ErrorCode, message: str | None) -> None:
         self._services.errors.note(ApiKey.PRODUCE, code)

@@ -43,12 +43,13 @@ from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.authentication import Authentication, SaslListener, State
 from broker.api.security.session import Session
 from broker.common.addresses import Address
+from broker.common.direct_future import DirectFuture
 from broker.common.fair_share import owner_of
 from broker.common.peers import end_when_revoked
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import DecodeError
 from ottla.protocol.api import ApiKey
-from storage.time_slicing import TURN_MS
+from storage.time_slicing import TURN_MS, current_work
 
 logger = logging.getLogger(__name__)
 
@@ -577,7 +578,10 @@ class Connection(asyncio.BufferedProtocol):
             else:
                 future = self._start(awaitable)
             slot.waiting_for = future
-            future.add_done_callback(partial(self._on_response, slot))
+            if isinstance(future, DirectFuture) and not future.done():
+                future.on_done = partial(self._on_response, slot)
+            else:
+                future.add_done_callback(partial(self._on_response, slot))
         self._slots.append(slot)
         self._slot_bytes += request_bytes
         self._account.enter(request_bytes)
@@ -607,7 +611,10 @@ class Connection(asyncio.BufferedProtocol):
         else:
             reply = future.result()
             exchange.reply = reply.error if reply.__class__ is Failed else reply
-        if len(self._slots) == 1:
+        # A DirectFuture calls this from other work. Sending must then neither serve requests that
+        # were held back, nor overtake the responses of a round, nor pause.
+        is_idle = self._is_reading and not self._is_serving and current_work() is None
+        if is_idle and len(self._slots) == 1:
             self._flush_slots()
         elif slot is self._slots[0] and not self._is_flush_scheduled:
             # Send at the end of this turn of the loop, since one advance of a high watermark

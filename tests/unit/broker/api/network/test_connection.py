@@ -22,6 +22,7 @@ from broker.api.network.framing import TURN_BYTES
 from broker.api.network.limits import BufferPool, NetworkLimits, NodeAccount
 from broker.api.quotas.table import Client, QuotaKind
 from broker.api.security.authorizer import AllowAll
+from broker.common.direct_future import DirectFuture
 from broker.common.measures import ErrorCounts
 from ottla.core.clock import ManualClock
 from ottla.protocol.api import ApiKey
@@ -422,5 +423,56 @@ def test_requests_without_a_response_yield_unless_tls_could_lose_the_rest(uses_t
         f.connection.session.uses_tls = uses_tls
         f.feed(b"".join(heartbeat(number) for number in range(5)))
         assert len(served) == (5 if uses_tls else 2)
+
+    run(test)
+
+
+class DirectFutures(list):
+    """A handler whose responses wait for `finish`."""
+
+    def __call__(self, number: int) -> DirectFuture:
+        self.append(future := DirectFuture())
+        future.on_done = None
+        return future
+
+
+def test_a_lone_response_leaves_in_the_turn_of_its_commit() -> None:
+    async def test() -> None:
+        f = Fixture(futures := DirectFutures()).connect()
+        f.feed(heartbeat(0))
+        futures[0].finish(HeartbeatResponse())
+        assert (f.responded, f.host.account.requests) == ([0], 0)
+        f.feed(heartbeat(1))
+        f.connection.connection_lost(None)
+        assert (futures[1].cancelled(), f.host.account.requests) == (True, 0)
+
+    run(test)
+
+
+def test_no_request_is_served_in_the_middle_of_a_commit() -> None:
+    async def test() -> None:
+        f = Fixture(futures := DirectFutures(), connection_requests_max=1).connect()
+        f.feed(heartbeat(0) + heartbeat(1))
+        futures[0].finish(HeartbeatResponse())
+        assert len(futures) == 1
+        await asyncio.sleep(0)
+        assert (len(futures), f.responded) == (2, [0])
+
+    run(test)
+
+
+def test_a_response_that_the_next_request_commits_overtakes_no_other() -> None:
+    futures = DirectFutures()
+
+    def handle(number: int):
+        if number == 2:
+            futures[0].finish(HeartbeatResponse())
+        return futures(number) if number == 1 else HeartbeatResponse()
+
+    async def test() -> None:
+        f = Fixture(handle).connect()
+        f.feed(b"".join(map(heartbeat, range(3))))
+        await asyncio.sleep(0)
+        assert f.responded == [0, 1, 2]
 
     run(test)
