@@ -28,7 +28,7 @@ from storage.vfs import Buffer, VfsFile, write_all
 
 JOINED_BYTES_MAX: Final = 128 * 1024
 """Batches that follow each other are joined up to this size, which saves system calls."""
-BRIEF_BYTES_MAX: Final = 64 * 1024
+BRIEF_BYTES_MAX: Final = 256 * 1024
 WRITE_BACK_BYTES: Final = 8 * 1024 * 1024
 """After so many bytes the kernel is asked to write them. Otherwise it collects gigabytes, and the
 sync of a sealed segment holds up every write to the file system."""

@@ -2,7 +2,8 @@
 
 Work goes to a thread in *rounds*. A round has every log that changed while the round before ran,
 so the cost of waking a thread is shared by all appends of that time. A round begins at the end of a
-turn of the loop, or at once for a lone append (`write_if_alone`).
+turn of the loop, a few turns later under load (GATHER_TURNS), or at once for a lone append
+(`write_if_alone`).
 
     thread       runs
     small        batches and new segments of logs that have little to write
@@ -40,6 +41,12 @@ _Job: TypeAlias = tuple[Callable[[], object], Callable[[], object], list[bool]]
 
 SMALL: Final = "log-small"
 YIELDS_MAX: Final = 3
+GATHER_TURNS: Final = 4
+GATHER_MS: Final = 2
+"""While small appends come in crowds, a round waits for the next turn of the loop until one adds
+nothing, within both limits. The loop never sleeps for that. A round and its replication cost
+several times as much as an append."""
+CROWDED_ROUNDS: Final = 4
 _ONE: Final = (1).to_bytes(8, sys.byteorder)
 ROUND_BYTES_MAX: Final = 1024 * 1024
 BEHIND_BYTES: Final = 16 * 1024 * 1024
@@ -178,6 +185,7 @@ class _Rounds(Generic[T]):
         work: Callable[[Sequence[T]], object],
         done: Callable[[Sequence[T]], object],
         crashed: asyncio.Future[None],
+        gather_turns: int = 0,
     ) -> None:
         self.is_busy = False
         self.meter = DelayMeter()
@@ -190,9 +198,10 @@ class _Rounds(Generic[T]):
         self._error: Exception | None = None
         self._waiting: dict[T, None] = {}
         self._added = 0
-        """Calls of `add` in this turn of the loop."""
-        self._is_crowded = False
-        """Whether the last turn that added anything added more than once."""
+        """Calls of `add` for the round that is gathering."""
+        self._gather_turns = gather_turns
+        self._crowded_rounds = 0
+        """How many more rounds of one item it takes until an item counts as alone."""
 
     def add(self, item: T) -> None:
         self._waiting[item] = None
@@ -202,13 +211,23 @@ class _Rounds(Generic[T]):
 
     def start_if_alone(self) -> bool:
         """Begin the round at once, unless more items are likely to come in this turn."""
-        if self._added != 1 or self._is_crowded or self.is_busy or not self._waiting:
+        if self._added != 1 or self._crowded_rounds or self.is_busy or not self._waiting:
             return False
         self.start()
         return True
 
-    def _end_turn(self) -> None:
-        self._added, self._is_crowded = 0, self._added > 1
+    def _end_turn(self, added_before: int = 0, turns: int = 0, ends_ms: int = 0) -> None:
+        if self._added > 1:
+            self._crowded_rounds = CROWDED_ROUNDS
+        if self._crowded_rounds and self._added > added_before and turns < self._gather_turns:
+            now_ms = self._clock.now_ms()
+            ends_ms = ends_ms if turns else now_ms + GATHER_MS
+            if now_ms < ends_ms:
+                self._loop.call_soon(self._end_turn, self._added, turns + 1, ends_ms)
+                return
+        if self._added == 1 and self._crowded_rounds:
+            self._crowded_rounds -= 1
+        self._added = 0
         self._start_waiting()
 
     def _start_waiting(self) -> None:
@@ -309,7 +328,7 @@ class DirectoryWriter:
         crashed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         threads = [*map(workers, (SMALL, "log-large", "log-changes", "log-write-back"))]
         small = partial(_append_small, probe)
-        self._small = _Rounds(threads[0], clock, small, self._small_finished, crashed)
+        self._small = _Rounds(threads[0], clock, small, self._small_finished, crashed, GATHER_TURNS)
         self._large = _Rounds(threads[1], clock, _append_large, self._finished, crashed)
         self._changes = _Rounds(threads[2], clock, _change, self._finished, crashed)
         self._write_back = _Rounds(threads[3], clock, _write_back, len, crashed)

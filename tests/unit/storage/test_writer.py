@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from ottla.core.clock import SystemClock
+from ottla.core.clock import ManualClock, SystemClock
 from ottla.core.errors import ProtocolError
 from storage import write_queue, writer
 from storage.checkpoints import Checkpoints, MemoryStore
@@ -186,7 +186,7 @@ def test_a_small_batch_is_written_while_a_large_one_is() -> None:
             small = await asyncio.to_thread(manager.open_log, "t", 2, TOPIC_ID, LogConfig())
             vfs.hanging = large.folder
             vfs.thawed.clear()
-            append(large, batch(size=100_000))
+            append(large, batch(size=300_000))
             append(small, batch())
             await until(lambda: small.written_end_offset == 1)
             assert large.written_end_offset == 0
@@ -194,21 +194,46 @@ def test_a_small_batch_is_written_while_a_large_one_is() -> None:
     asyncio.run(story())
 
 
+class Immediate:
+    def __init__(self) -> None:
+        self.jobs = 0
+
+    def start(self, job, done) -> None:
+        self.jobs += 1
+        job()
+        done()
+
+
+@pytest.mark.parametrize(
+    ("appends", "turn_ms", "sizes"),
+    [
+        ([2, 1, 1, 0, 1], 0, [4, 1]),
+        ([2] * 7, 0, [10, 4]),
+        ([2] * 4, writer.GATHER_MS, [4, 4]),
+        ([1] * 3, 0, [1, 1, 1]),
+    ],
+    ids=["until a turn adds nothing", "for few turns", "for a short time", "not if alone"],
+)
+def test_a_round_gathers_the_appends_of_later_turns(appends, turn_ms, sizes) -> None:
+    async def story() -> None:
+        clock, crashed, done = ManualClock(), asyncio.get_running_loop().create_future(), []
+        rounds = writer._Rounds(Immediate(), clock, len, done.append, crashed, writer.GATHER_TURNS)
+        for count in [*appends, 0]:
+            for _ in range(count):
+                rounds.add(object())
+            await asyncio.sleep(0)
+            clock.advance(turn_ms)
+        assert [*map(len, done)] == sizes
+
+    asyncio.run(story())
+
+
 def test_a_lone_append_is_written_in_its_turn_and_those_of_a_crowded_turn_together() -> None:
-    class Immediate:
-        def __init__(self) -> None:
-            self.jobs = 0
-
-        def start(self, job, done) -> None:
-            self.jobs += 1
-            job()
-            done()
-
     async def story() -> None:
         worker, crashed = Immediate(), asyncio.get_running_loop().create_future()
         rounds = writer._Rounds(worker, SystemClock(), len, len, crashed)
         jobs = []
-        for appends in (1, 50, 50, 1, 1):
+        for appends in (1, 50, 50, 1, 1, 1, 1, 1):
             for item in range(appends):
                 rounds.add(item)
                 rounds.start_if_alone()
@@ -216,6 +241,6 @@ def test_a_lone_append_is_written_in_its_turn_and_those_of_a_crowded_turn_togeth
             await asyncio.sleep(0)
             jobs.append((at_once, worker.jobs))
             worker.jobs = 0
-        assert jobs == [(1, 0), (1, 1), (0, 1), (0, 1), (1, 0)]
+        assert jobs == [(1, 0), (1, 1), (0, 1), *[(0, 1)] * 4, (1, 0)]
 
     asyncio.run(story())
