@@ -91,12 +91,13 @@ class Outgoing:
 class _Attempt:
     """One call, shared by the thread that dials and the thread that waits for the call's end."""
 
-    __slots__ = ("connected", "ended", "is_over", "outgoing", "where")
+    __slots__ = ("closed", "connected", "ended", "is_over", "outgoing", "where")
 
     def __init__(self, where: Address) -> None:
         self.where = where
         self.outgoing = Outgoing()
-        self.ended = threading.Event()
+        self.closed = threading.Event()  # by either side
+        self.ended = threading.Event()  # and the reason is reported
         self.connected = False
         self.is_over = False  # none of its events is reported any more
 
@@ -261,6 +262,7 @@ class Peer:
         self._outgoing = None
         attempt.outgoing.close()
         call.cancel()
+        attempt.closed.set()
         if attempt.connected:
             self._emit(lambda: self._events.disconnected(self._peer_id))
             if self._is_gone(where):
@@ -297,7 +299,10 @@ class Peer:
                 self.connected_at = attempt.where
                 attempt.connected = True
                 self._events.connected(self._peer_id, directory_id)
-            for _ in call:
+            # gRPC would wake a thread that reads the call after each message that is sent.
+            call.add_done_callback(lambda _: attempt.closed.set())
+            attempt.closed.wait()
+            for _ in call:  # ends with the reason
                 pass
         except grpc.RpcError as error:
             if not attempt.is_over:
