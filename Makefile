@@ -159,7 +159,7 @@ bench-machine: $(GROUP)test #b# Measure this machine: start, memory, throughput,
 bench-storage: $(GROUP)test #b# Measure recovery after a crash, and 2,000 partitions
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench_storage
 
-bench-archive: $(GROUP)test $(if $(filter folder,$(STORE)),,$(OBJECT_STORES)/.ready) #b# Measure backup, tiered reads and restores; ONLY=cost,latency,sustained,read,restore,requests STORE=folder SHORT=1; needs micromamba and npm
+bench-archive: $(GROUP)test $(if $(filter folder,$(STORE)),,$(OBJECT_STORES)/.ready) #b# Measure backup, tiered reads and restores; ONLY=cost,latency,sustained,limit,read,restore,requests STORE=folder SHORT=1; needs micromamba and npm
 	@OTTLA_OBJECT_STORES=$(OBJECT_STORES) PYTHONPATH=. $(BIN)/python -m tests.benchmark.archive $(if $(ONLY),--only $(ONLY)) $(if $(STORE),--store $(STORE)) $(if $(SHORT),--short)
 
 bench-partitions: $(GROUP)test #b# Measure three brokers with many partitions; PARTITIONS=n

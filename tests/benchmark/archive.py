@@ -3,6 +3,7 @@
     cost       a producer's throughput and latency, with and without a backup in turn
     latency    a producer's latency with the default lag, with and without a backup in turn
     sustained  a producer's throughput with the default lag, with and without a backup in turn
+    limit      a producer's throughput without a backup, while `dd` copies as many bytes
     read       a consumer that reads from the archive, and a plain download in turn
     restore    the time until a restored cluster serves, and memory, at two sizes
     requests   what a broker with many busy partitions sends to the store
@@ -17,6 +18,7 @@ import asyncio
 import contextlib
 import os
 import re
+import subprocess
 import tempfile
 import time
 import urllib.request
@@ -146,6 +148,46 @@ def sustained(size: Size, folder: Path, kind: str) -> list[Measure]:
                     uploaded.values.append(100 * (_stored_mb(folder) - stored) / megabytes)
         share.values.append(100 * rates[True].values[-1] / rates[False].values[-1])
     return [*rates.values(), share, uploaded]
+
+
+def limit(size: Size, folder: Path, kind: str) -> list[Measure]:
+    """No backup to this disk can cost less than writing the bytes. If they have left the page
+    cache, it must read them too. `dd` does both past the page cache, and checks nothing. It needs
+    50 GB of disk."""
+    megabytes, old = size.produced_mb // 2, folder / "old"
+    old.write_bytes(os.urandom(MB) * megabytes)
+    sources = {
+        "alone": [],
+        "beside dd that writes": ["if=/dev/zero", "iflag=count_bytes"],
+        "beside dd that reads and writes": [f"if={old}", "iflag=count_bytes,direct"],
+    }
+    common = [
+        "bs=4M",
+        f"count={megabytes * MB >> 20}M",
+        "oflag=direct",
+        "conv=fsync",
+        "status=none",
+    ]
+    rates = {name: Measure(f"produce 1 KB, acks=all, {name}", "MB/s", False) for name in sources}
+    with Cluster(3) as cluster, tempfile.TemporaryDirectory(dir=folder) as copies:
+        topic = cluster.fresh_topic(partitions=PARTITIONS)
+        librdkafka.produce(cluster.bootstrap, topic, 1_000, size.produced_mb * 1_000, {})
+        for number in range(size.rounds):
+            for name in [*sources][:: 1 if number % 2 else -1]:
+                began, source = time.monotonic(), sources[name]
+                for step in range(2):
+                    dd = ["dd", *source, *common, f"of={copies}/{name} {number} {step}"]
+                    with subprocess.Popen(dd if source else ["true"]) as copying:
+                        librdkafka.produce(cluster.bootstrap, topic, 1_000, megabytes * 1_000, {})
+                    if copying.returncode:
+                        raise RuntimeError("dd has failed")
+                rates[name].values.append(2 * megabytes / (time.monotonic() - began))
+    measures = [*rates.values()]
+    for name in [*sources][1:]:
+        measures.append(share := Measure(f"throughput {name}, of that alone", "%", False))
+        pairs = zip(rates[name].values, rates["alone"].values, strict=True)
+        share.values += [100 * beside / alone for beside, alone in pairs]
+    return measures
 
 
 def _produce_for_interval(cluster: Cluster, topic: str, size: Size) -> tuple[int, float]:
@@ -324,7 +366,7 @@ def _requests(cluster: Cluster) -> float:
     return float(count)
 
 
-PARTS = {part.__name__: part for part in (cost, latency, sustained, read, restore, requests)}
+PARTS = {part.__name__: part for part in (cost, latency, sustained, limit, read, restore, requests)}
 
 
 def main() -> None:
