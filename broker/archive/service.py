@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.archive.coordinator import Cluster, Coordinator, coordinator_id
+from broker.archive.early_uploads import EarlyUploads
 from broker.archive.membership import ForeignArchive
 from broker.archive.remote import RemoteTier
 from broker.archive.restoring import RestoreHost, Restorer
@@ -118,6 +119,9 @@ class Archive:
             self.coordinator.new_data_key,
             self._check_store,
         )
+        self._early_uploads = EarlyUploads(
+            self._uploader, self.view, replicas, cluster.state, clock, settings.lag_ms_max
+        )
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -126,6 +130,7 @@ class Archive:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self.view.run())
                 group.create_task(self.coordinator.run())
+                group.create_task(self._early_uploads.run())
                 group.create_task(self.restorer.run())
         finally:
             unsubscribe()
@@ -141,7 +146,7 @@ class Archive:
         if request.HasField("flush"):
             await self.coordinator.flush()
             return b""
-        return await self._uploader.serve(request)
+        return await self._early_uploads.serve(request)
 
     async def flush(self) -> None:
         """Ask for a restore point before this broker stops, since the whole cluster may stop."""

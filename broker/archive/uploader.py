@@ -88,10 +88,10 @@ class Uploader:
                 offsets = await Work(partial(self._read_offsets, request.read_offsets))
                 return offsets.SerializeToString()
             case "hurry":
-                self._pauses.end()
+                self.hurry()
                 return b""
             case "upload":
-                return (await self._upload(request.upload)).SerializeToString()
+                return (await self.upload(request.upload)).SerializeToString()
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "this broker does not know the request")
 
     def _led(self, topic_id: Uuid, index: int, leader_epoch: int) -> Partition:
@@ -116,7 +116,13 @@ class Uploader:
                 found.sizes.append(size)
         return found
 
-    async def _upload(self, request: pb.Upload) -> pb.Uploaded:
+    def hurry(self) -> None:
+        """End the pauses of the upload that is under way."""
+        self._pauses.end()
+
+    async def upload(self, request: pb.Upload, *, is_early: bool = False) -> pb.Uploaded:
+        """The small extents of an early upload are never merged, so they need no object of their
+        own. Raises ProtocolError."""
         if self._is_uploading:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "an earlier upload is under way")
         self._is_uploading = True
@@ -124,6 +130,7 @@ class Uploader:
         self._pauses = Pauses(self._clock, request.slow_ms)
         new_key = partial(self._new_key, request.generation)
         small, large = Packer(self._store, new_key), Packer(self._store, new_key, self._spare)
+        packers = (large if is_early else small, large)
         response, topic_id = pb.Uploaded(), b""
         try:
             await self._check_store()
@@ -135,7 +142,7 @@ class Uploader:
                 if wanted.topic_id != topic_id and large.size >= OWN_OBJECT_BYTES:
                     await large.end_object()
                 topic_id = wanted.topic_id
-                response.results.append(await self._try_range(wanted, (small, large), ends_ms))
+                response.results.append(await self._try_range(wanted, packers, ends_ms))
                 if number % (ITEMS_PER_TURN // 10) == 0:
                     await asyncio.sleep(0)
             await small.end_object()
@@ -150,14 +157,11 @@ class Uploader:
         return response
 
     def _estimate_bytes(self, request: pb.Upload) -> int:
-        """Assumes that the records of a log have equal sizes."""
         size = 0
         for wanted in paced(request.ranges):
             with contextlib.suppress(ProtocolError):
                 log = self._led(wanted.topic_id, wanted.index, wanted.leader_epoch).usable_log
-                offsets = max(log.log_end_offset - log.log_start_offset, 1)
-                count = min(max(wanted.to_offset - wanted.from_offset, 0), offsets)
-                size += log.size_bytes * count // offsets
+                size += estimate_bytes(log, wanted)
         return size
 
     async def _try_range(
@@ -235,6 +239,18 @@ class Uploader:
             end_offset=min(wanted.to_offset, partition.high_watermark),
             at_least_one=not size,
         )
+
+
+def estimate_bytes(log: Log, wanted: pb.Range) -> int:
+    """Assumes that the records of a segment have equal sizes."""
+    size = 0
+    for segment in reversed(log.segments):
+        if segment.next_offset <= wanted.from_offset:
+            break
+        first = max(segment.base_offset, wanted.from_offset)
+        count = max(min(segment.next_offset, wanted.to_offset) - first, 0)
+        size += segment.size * count // max(segment.next_offset - segment.base_offset, 1)
+    return size
 
 
 def _is_settled(partition: Partition) -> bool:

@@ -7,13 +7,15 @@ from unittest import mock
 
 import pytest
 
-from broker.archive import extent_copy
+from broker.archive import early_uploads, extent_copy
 from storage.checkpoints import Checkpoints
 from storage.log import Log
 from storage.vfs import OpenMode
 from tests.archive.stories import Story, story
 from tests.simulation.archive.settings import TIERED
 from tests.simulation.disk import FOLDER
+
+without_early_uploads = mock.patch.object(early_uploads, "BYTES_MIN", 10**9)
 
 
 def files(world: Story, broker_id: int, topic: str, *suffixes: str) -> list[str]:
@@ -141,6 +143,7 @@ async def test_a_store_that_hangs_is_a_problem(world: Story) -> None:
 
 @pytest.mark.parametrize("waits", ["nobody", "operator", "stopping broker"])
 @story(lag_ms_max=12_000)
+@without_early_uploads
 async def test_an_upload_is_slow_until_somebody_waits_for_it(world: Story, waits: str) -> None:
     await world.manifests(2)
     archives = [world.node(broker_id).archive for broker_id in world.brokers]
@@ -160,6 +163,7 @@ async def test_an_upload_is_slow_until_somebody_waits_for_it(world: Story, waits
 
 
 @story(lag_ms_max=12_000)
+@without_early_uploads
 async def test_a_large_upload_loses_no_time_in_pauses(world: Story) -> None:
     await world.manifests(2)
     archives = [world.node(broker_id).archive for broker_id in world.brokers]

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from typing import Any
 from unittest import mock
 
-from broker.archive import coordinator, extent_copy, planning, uploader
+from broker.archive import coordinator, early_uploads, extent_copy, planning, uploader
 from storage.archive import packing
 from tests.simulation.archive import clients
 from tests.simulation.archive.node import ArchiveNode
@@ -31,6 +31,7 @@ _SMALL = (
     (packing, {"PAGE_EXTENTS": 4}),
     (Server, {"object_bytes_max": 4_000}),
     (uploader, {"EXTENT_BYTES_MAX": 1_500, "SMALL_EXTENT_BYTES": 700}),
+    (early_uploads, {"BYTES_MIN": 1_000, "CHECK_MS": 70}),
     (extent_copy, {"STEP_BYTES": 400}),
     (planning, {"SMALL_EXTENT_BYTES": 700, "MERGED_EXTENTS_MIN": 2}),
     (coordinator, {"SWEEP_GENERATIONS": 3, "UPLOAD_MS_MIN": 300}),
