@@ -11,6 +11,7 @@ from typing import Final
 from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
+from ottla.core.operating_system import prefer_huge_pages
 from ottla.record.batch import HEADER_SIZE, BatchHeader, crc_matches, iter_headers
 from ottla.record.control import ControlRecordType
 from storage.archive.store import Store, StoreError
@@ -131,6 +132,11 @@ def batches_below(extent: Extent, batches: bytes, offset: int) -> Extent | None:
     return part
 
 
+def _new_buffer(size: int) -> mmap.mmap:
+    """A buffer that begins at a page. Only the pages that are written take memory."""
+    return mmap.mmap(-1, size, mmap.MAP_PRIVATE)
+
+
 class SpareBuffers:
     """The memory of stored objects, for the next ones. The kernel needs five times as long to
     provide new memory as to copy into it."""
@@ -140,10 +146,11 @@ class SpareBuffers:
         self._expiry: asyncio.TimerHandle | None = None
 
     def take(self, size: int) -> mmap.mmap:
-        """A buffer that begins at a page. Only the pages that are written take memory."""
         if self._buffers and len(self._buffers[-1]) >= size:
             return self._buffers.pop()
-        return mmap.mmap(-1, size, mmap.MAP_PRIVATE)
+        buffer = _new_buffer(size)
+        prefer_huge_pages(buffer)
+        return buffer
 
     def keep(self, buffer: mmap.mmap) -> None:
         """Nothing else may use the buffer any more."""
@@ -181,7 +188,7 @@ class Packer:
             await self.end_object()
         if self._buffer is None:
             capacity = max(size, self._store.object_bytes_max)
-            self._buffer = (self._spare or SpareBuffers()).take(capacity)
+            self._buffer = self._spare.take(capacity) if self._spare else _new_buffer(capacity)
         return memoryview(self._buffer)[self.size : self.size + size]
 
     def add_reserved(self, size: int, crc: int) -> Location:
