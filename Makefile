@@ -156,6 +156,9 @@ version: ## Set the version wherever it stands: NEW=0.3.0
 bench-machine: $(GROUP)test #b# Measure this machine: start, memory, throughput, latency, fail-over; ONLY=one (also groups, scrape, small, access, reset) TRIES=n
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench $(if $(ONLY),--only $(ONLY)) $(if $(TRIES),--tries $(TRIES))
 
+bench-release: $(GROUP)test #b# Throughput and latency beside the latest release; ROUNDS=n
+	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.release $(if $(ROUNDS),--pairs $(ROUNDS))
+
 bench-storage: $(GROUP)test #b# Measure recovery after a crash, and 2,000 partitions
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench_storage
 

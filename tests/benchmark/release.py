@@ -1,0 +1,126 @@
+"""`make bench WHAT=release`: this checkout beside the latest release, on the same Python.
+
+Both clusters run at the same time, and take each load in short turns. The speed of a shared machine
+then changes little within a pair. The client is that of this checkout.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import os
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from ottla.record.build import build_batch
+from tests.benchmark.requests import produce_request, read_response
+from tests.benchmark.small import PARTITIONS, Connection, drive
+from tests.upgrade.releases import RELEASES, released
+
+LOADS = (
+    (1, -1, 3, 300),
+    (15, -1, 3, 3),
+    (15, -1, 3, 18),
+    (990, -1, 3, 3),
+    (15, 1, 3, 3),
+    (15, 1, 1, 3),
+    (990, 1, 1, 3),
+)
+"""Records of 1 KB in a request, acks, replicas, connections."""
+TURN_SECONDS = 0.5
+_SETTLE_SECONDS = 7
+_CLUSTER = f"""
+import json, sys
+from ottla.client import Admin
+from ottla.testing import Cluster
+with Cluster(3) as cluster, Admin(cluster.bootstrap) as admin:
+    leaders = {{}}
+    for topic in ("1", "3"):
+        admin.create_topic(topic, {PARTITIONS}, int(topic))
+        leaders[topic] = [cluster.address(cluster.leader(topic, n)) for n in range({PARTITIONS})]
+    print(json.dumps(leaders), flush=True)
+    sys.stdin.read()
+"""
+
+
+@contextlib.contextmanager
+def cluster(python: Path) -> Iterator[dict[str, list[str]]]:
+    """The leaders of two topics, whose names are their numbers of replicas.
+
+    Nodes run the server that is installed for `python`. PYTHONPATH would not select another one.
+    """
+    pipe = subprocess.PIPE
+    with subprocess.Popen([python, "-I", "-c", _CLUSTER], stdin=pipe, stdout=pipe) as process:
+        assert process.stdout is not None
+        yield json.loads(process.stdout.readline())
+
+
+def connect(leaders, records: int, acks: int, replicas: int, count: int) -> list[Connection]:
+    batch = bytes(build_batch([(None, os.urandom(1000), (), 1_700_000_000_000)] * records))
+    topic, connections = str(replicas), []
+    for number in range(count):
+        host, _, port = leaders[topic][number % PARTITIONS].partition(":")
+        request = bytes(produce_request(topic, number % PARTITIONS, acks, batch))
+        connections.append(connection := Connection((host, int(port)), request))
+        connection.socket.sendall(request)
+        read_response(connection.socket)  # `drive` would count an error as a response
+    return connections
+
+
+def requests_per_second(connections: list[Connection]) -> float:
+    began = time.monotonic()
+    rate = len(drive(connections, TURN_SECONDS)) / (time.monotonic() - began)
+    time.sleep(0.2)  # followers catch up
+    return rate
+
+
+def lone_ms(connections: list[Connection]) -> float:
+    """The median of requests that follow each other at 5 ms."""
+    (connection,), taken = connections, []
+    for _ in range(100):
+        connection.send()
+        read_response(connection.socket)
+        taken.append(time.monotonic() - connection.sent_at.popleft())
+        time.sleep(max(0.0, 0.005 - taken[-1]))
+    return 1000 * statistics.median(taken)
+
+
+def compare(name: str, clusters, load, measure, pairs: int) -> None:
+    sides = [(connect(leaders, *load), []) for leaders in clusters]
+    os.sync()
+    for number in range(pairs + 1):
+        for connections, values in sides[:: 1 if number % 2 else -1]:
+            values.append(measure(connections))
+    for connections, _ in sides:
+        for connection in connections:
+            connection.socket.close()
+    old, new = (values[1:] for _, values in sides)
+    low, median, high = statistics.quantiles([b / a for a, b in zip(old, new, strict=True)])
+    figures = " | ".join(f"{float(f'{statistics.median(one):.3g}'):,g}" for one in (old, new))
+    print(f"| {name} | {figures} | {median:.2f} ({low:.2f} to {high:.2f}) |", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--pairs", type=int, default=12)
+    parser.add_argument("--python", type=Path, help="of another environment with Ottla")
+    options = parser.parse_args()
+    other = options.python or released(RELEASES[-1]).with_name("python")
+    with cluster(other) as old, cluster(Path(sys.executable)) as new:
+        time.sleep(_SETTLE_SECONDS)  # a new node still imports its rare handlers
+        print("| load | the release | this version | ratio (quartiles) |\n|---|---|---|---|")
+        compare("a lone request, acks=all: ms", (old, new), (1, -1, 3, 1), lone_ms, options.pairs)
+        for load in LOADS:
+            records, acks, replicas, count = load
+            name = f"{records} KB, acks={'all' if acks < 0 else acks}, RF {replicas}"
+            name += f", {count} connections: requests/s"
+            compare(name, (old, new), load, requests_per_second, options.pairs)
+
+
+if __name__ == "__main__":
+    main()
