@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.archive import planning, uploader
@@ -32,6 +33,7 @@ logger = logging.getLogger(__name__)
 BYTES_MIN: Final = 48 * 1024 * 1024
 """Of an early upload. It nearly fills an object of a bucket, and so adds few requests."""
 CHECK_MS: Final = 250
+READS_AT_ONCE: Final = 8
 UPLOAD_MS_MAX: Final = 2_000
 """Without its pauses. A request of the coordinator waits for an early upload."""
 SLOW_SHARE: Final = 3
@@ -111,7 +113,8 @@ class EarlyUploads:
         await self._idle.wait()
         upload, self._began_ms = request.upload, self._clock.now_ms()
         uploaded, self._uploaded = self._uploaded, {}
-        if not uploaded or upload.generation != self._generation:
+        is_predicted = uploaded and upload.generation == self._generation
+        if not (is_predicted and await self._are_stored(uploaded.values())):
             return await self._uploader.serve(request)
         upload.slow_ms = min(upload.slow_ms, self._slow_ms)
         starts = await Work(lambda: [_skip(one, uploaded) for one in paced(upload.ranges)])
@@ -125,6 +128,26 @@ class EarlyUploads:
 
         await Work(join_all)
         return response.SerializeToString()
+
+    async def _are_stored(self, uploaded: Iterable[_Uploaded]) -> bool:
+        """Whether each object still has its last byte. An operator may have replaced the archive
+        with a copy that has all restore points, but not these objects."""
+        sizes: dict[str, int] = {}
+
+        def note_sizes() -> None:
+            for one in uploaded:
+                for extent in paced(one.partition.extents):
+                    place = extent.location
+                    sizes[place.key] = max(place.position + place.size, sizes.get(place.key, 0))
+
+        await Work(note_sizes)
+        reads = (self._view.store.get(key, size - 1, 1) for key, size in sizes.items())
+        while some := [*islice(reads, READS_AT_ONCE)]:
+            for last in await asyncio.gather(*some, return_exceptions=True):
+                if not last or isinstance(last, BaseException):
+                    logger.warning("uploading records again: %s", last or "an object is cut short")
+                    return False
+        return True
 
     def _note_manifest(self) -> None:
         assert self._view.manifest is not None

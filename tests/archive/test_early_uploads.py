@@ -70,6 +70,17 @@ async def test_a_failed_early_upload_leaves_the_rest_to_the_coordinator(world: S
     assert keys <= await archived_keys(world)
 
 
+@pytest.mark.parametrize("fault", ["missing", "cut short"])
+@story(lag_ms_max=LAG_MS, tiered_bytes=10**9)
+async def test_an_early_object_that_is_lost_is_uploaded_again(world: Story, fault: str) -> None:
+    lost = min(await uploaded_early(world))
+    data = world.store.objects.pop(lost)
+    if fault == "cut short":
+        world.store.objects[lost] = data[:-1]
+    await world.archived_so_far(TIERED)
+    assert lost not in await archived_keys(world)
+
+
 @story(lag_ms_max=LAG_MS)
 async def test_a_quiet_leader_makes_no_request_between_manifests(world: Story) -> None:
     with mock.patch.object(early_uploads, "BYTES_MIN", 10**6):
