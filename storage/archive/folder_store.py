@@ -88,9 +88,9 @@ class FolderStore:
     def _check_present(self) -> None:
         if not self._vfs.is_dir(self._seen):
             raise StoreError(
-                f"the folder {self._seen} of the archive is missing or cannot be read; mount it or "
-                "move it back. If the archive is new, create that folder; if it is lost for good, "
-                "create the folder and run 'ottla backup repair'"
+                f"the folder {self._seen} of the archive is missing or cannot be read; check the "
+                "path, mount it or move it back. If the archive is new, create that folder; if it "
+                "is lost for good, create the folder and run 'ottla backup repair'"
             )
 
     def _path(self, key: str) -> str:
