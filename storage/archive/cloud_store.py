@@ -25,6 +25,8 @@ BYTES_PER_SECOND_MIN: Final = 256 * 1024
 _CHUNK_BYTES: Final = 4 * 1024 * 1024
 """The most that the event loop copies in one step."""
 _KEYS_PER_REQUEST: Final = 1000
+_DELETIONS_PER_REQUEST: Final = 100
+"""S3 allows 1,000, but a busy server needs more than CALL_SECONDS_MAX for them."""
 _DELETIONS_AT_ONCE: Final = 16
 
 _STATUS: Final = re.compile(r"status code: (\d{3})|[Ss]tatus (\d{3})")
@@ -99,7 +101,7 @@ class CloudStore:
     async def delete(self, keys: Sequence[str]) -> None:
         # Only S3 reports a missing key as deleted. Elsewhere it would end a request for many keys.
         is_bulk = self._bucket.scheme == "s3"
-        step = _KEYS_PER_REQUEST if is_bulk else _DELETIONS_AT_ONCE
+        step = _DELETIONS_PER_REQUEST if is_bulk else _DELETIONS_AT_ONCE
         for first in range(0, len(keys), step):
             some = keys[first : first + step]
             for key in some:
