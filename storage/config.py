@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
@@ -86,6 +87,8 @@ class LogConfig:
     """The codec that `compression_type` names; None keeps the producer's codec."""
     compacts: bool = field(init=False, compare=False)
     """Whether compaction keeps only the last record of each key."""
+    unread_ahead_ms_max: float = field(init=False, compare=False)
+    """The records of a batch are read if its timestamp is further ahead (message_rules.py)."""
 
     def __post_init__(self) -> None:
         codec = None
@@ -96,6 +99,11 @@ class LogConfig:
                 raise ConfigError(f"compression.type: {error}") from None
         object.__setattr__(self, "codec", codec)
         object.__setattr__(self, "compacts", "compact" in self.cleanup_policy)
+        has_client_time = self.timestamp_type is TimestampType.CREATE_TIME
+        ahead_ms = self.timestamp_after_max_ms if has_client_time else math.inf
+        if self.compacts or (has_client_time and self.timestamp_before_max_ms != NEVER):
+            ahead_ms = -math.inf
+        object.__setattr__(self, "unread_ahead_ms_max", ahead_ms)
 
     @property
     def deletes(self) -> bool:

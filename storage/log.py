@@ -51,11 +51,13 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.record.batch import BatchHeader, patch_log_append_time, patch_offset_and_epoch
 from storage import names, search
+from storage.buffers import lasting
 from storage.checkpoints import Checkpoints, LogKey
 from storage.config import LogConfig, TimestampType
 from storage.directory import LogDirectory, StopState
 from storage.durability import Durability
 from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
+from storage.indexes import RELATIVE_OFFSET_MAX
 from storage.log_health import LogHealth
 from storage.markers import Marker, is_abort, note_batch
 from storage.message_rules import Prepared, apply_rules
@@ -88,15 +90,15 @@ logger = logging.getLogger(__name__)
 class Append:
     """Where a batch is in the log. Offsets inclusive; a duplicate's are those of the first time.
 
-    `batch` is what is written: a copy of the caller's, patched, or another one that the topic's
-    settings made of it; empty for a duplicate.
+    `batch` is what is written: the caller's, patched (see `lasting`), or another one that the
+    topic's settings made of it; empty for a duplicate.
     """
 
     base_offset: int
     last_offset: int
     log_append_time_ms: int  # -1 unless the topic has LogAppendTime
     duplicate: bool
-    batch: bytes = field(default=b"", compare=False)
+    batch: Buffer = field(default=b"", compare=False)
 
 
 class Log:
@@ -265,9 +267,9 @@ class Log:
             patch_log_append_time(batch, 0, header, timestamp_ms)
         if must_roll(self._segments.active, header, config, self.key, timestamp_ms):
             self._roll(timestamp_ms)
-        data, end_offset = batch.tobytes(), base_offset + header.last_offset_delta + 1
+        data, end_offset = lasting(batch), base_offset + header.last_offset_delta + 1
         self._write(data, end_offset)
-        self._note(header, marker, timestamp_ms)
+        self._note(((0, header, marker),), header.size, timestamp_ms)
         if not self.directory.writer.is_running:
             self._submit()
         return Append(base_offset, end_offset - 1, append_time, False, data)
@@ -319,18 +321,21 @@ class Log:
             segment = self._segments.active
             last = first + 1
             end = start + header.size
-            free_space = config.segment_bytes - segment.size
-            while last < len(checked) and end + checked[last][1].size - start <= free_space:
-                if segment.is_full(checked[last][1], config.segment_index_bytes):
+            end_max = start + config.segment_bytes - segment.size
+            offset_max = segment.base_offset + RELATIVE_OFFSET_MAX
+            if len(batches) <= end_max and checked[-1][1].last_offset <= offset_max:
+                last, end = len(checked), len(batches)
+            while last < len(checked):
+                header = checked[last][1]
+                if end + header.size > end_max or header.last_offset > offset_max:
                     break
-                end += checked[last][1].size
+                end += header.size
                 last += 1
             data = batches[start:end]
             # A small part of a large message is copied, or it would keep all of it in memory.
             is_small = 2 * len(data) < memoryview(data.obj).nbytes
             self._write(data.tobytes() if is_small else data, checked[last - 1][1].next_offset)
-            for _, header, marker in checked[first:last]:
-                self._note(header, marker, timestamp_ms)
+            self._note(checked[first:last], end - start, timestamp_ms)
             first = last
 
     def _begin_with(self, header: BatchHeader) -> None:
@@ -417,22 +422,27 @@ class Log:
         if writer.is_running:
             writer.submit(self, len(data))
 
-    def _note(self, header: BatchHeader, marker: Marker | None, timestamp_ms: int) -> None:
-        """Take into account the batch that was written at the log end."""
-        segments = self._segments
-        segments.note(header, self.config.index_interval_bytes)
-        base_offset = header.base_offset
-        if header.leader_epoch >= 0:
-            self.epochs.assign(header.leader_epoch, base_offset)
-        if header.producer_id >= 0:
-            aborted = note_batch(self.producers, header, marker, timestamp_ms)
-            if header.is_transactional:
-                self.skipped.note(header, is_abort=is_abort(marker))
-            if aborted is not None:
-                segments.active.transactions.append(aborted)
-        self.log_end_offset = next_offset = base_offset + header.last_offset_delta + 1
+    def _note(
+        self,
+        batches: Sequence[tuple[int, BatchHeader, Marker | None]],
+        size: int,
+        timestamp_ms: int,
+    ) -> None:
+        """Take into account the batches, of `size` bytes, that were written at the log end."""
+        segments, leader_epoch = self._segments, -1
+        for _, header, marker in batches:
+            segments.note(header, self.config.index_interval_bytes)
+            if header.leader_epoch > leader_epoch:
+                self.epochs.assign(leader_epoch := header.leader_epoch, header.base_offset)
+            if header.producer_id >= 0:
+                aborted = note_batch(self.producers, header, marker, timestamp_ms)
+                if header.is_transactional:
+                    self.skipped.note(header, is_abort=is_abort(marker))
+                if aborted is not None:
+                    segments.active.transactions.append(aborted)
+        self.log_end_offset = next_offset = segments.active.next_offset
         snapshots = self._snapshots
-        snapshots.bytes_since += header.size
+        snapshots.bytes_since += size
         if snapshots.bytes_since > INTERVAL_BYTES and snapshots.maybe_take(
             self.producers, next_offset
         ):

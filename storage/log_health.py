@@ -42,9 +42,10 @@ class LogHealth:
 
     def check_usable(self) -> None:
         """Raise KAFKA_STORAGE_ERROR if the log accepts no changes."""
-        if self.fault is None and self._directory.appendable:
+        directory = self._directory
+        if self.fault is None and directory.running and directory.failure is None:
             return
-        self._directory.check_online()
+        directory.check_online()
         raise ProtocolError(
             ErrorCode.KAFKA_STORAGE_ERROR,
             f"{self._name}: {self.fault or 'its directory is not marked as running'}",

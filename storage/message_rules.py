@@ -43,7 +43,7 @@ from ottla.record.build import recompress
 from ottla.record.compression import DECOMPRESSED_BYTES_MAX, Buffer, Compression, TooLarge
 from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP, walk_records
-from storage.config import NEVER, LogConfig, TimestampType
+from storage.config import LogConfig, TimestampType
 from storage.pace import AT_ONCE, Pace
 from storage.validation import check_size, validate_batch
 
@@ -51,7 +51,9 @@ _CHECKED_BYTES_MAX = 4 << 20
 """The CRC of a larger batch is computed in a thread."""
 _COMPRESSED_BYTES_MAX = 8 << 10
 """More bytes of records are compressed in a thread."""
-_TIMESTAMP = Struct(">q")
+_RULED_FIELDS = Struct(
+    f">{ATTRIBUTES_POSITION}xh{MAX_TIMESTAMP_POSITION - ATTRIBUTES_POSITION - 2}xq"
+)
 _BATCH_STEPS = 32
 _RATIO_MAX = 16
 _RATIO_OF_BYTES_MIN = 1 << 20
@@ -81,18 +83,12 @@ def needs_preparing(batch: memoryview, config: LogConfig, timestamp_ms: int) -> 
     """Whether the append of a client's batch, which is not validated, may take long."""
     if len(batch) < HEADER_SIZE:
         return False
-    return len(batch) > _CHECKED_BYTES_MAX or _reads_records(
-        batch[ATTRIBUTES_POSITION + 1] & COMPRESSION_MASK,
-        _TIMESTAMP.unpack_from(batch, MAX_TIMESTAMP_POSITION)[0] - timestamp_ms,
-        config,
+    attributes, max_timestamp = _RULED_FIELDS.unpack_from(batch)
+    return (
+        len(batch) > _CHECKED_BYTES_MAX
+        or max_timestamp - timestamp_ms > config.unread_ahead_ms_max
+        or (config.codec is not None and config.codec != attributes & COMPRESSION_MASK)
     )
-
-
-def _reads_records(codec: int, ahead_ms: int, config: LogConfig) -> bool:
-    if config.compacts or config.codec not in (None, codec):
-        return True
-    is_checked = ahead_ms > config.timestamp_after_max_ms or config.timestamp_before_max_ms != NEVER
-    return is_checked and config.timestamp_type is TimestampType.CREATE_TIME
 
 
 def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace) -> Prepared:
@@ -124,8 +120,9 @@ def apply_rules(
     the batch exceeds the limit of decompression, or is too large in the topic's compression.
     Producers split such a batch.
     """
-    codec = header.attributes & COMPRESSION_MASK
-    if not _reads_records(codec, header.max_timestamp - timestamp_ms, config):
+    if header.max_timestamp - timestamp_ms <= config.unread_ahead_ms_max and (
+        config.codec is None or config.codec == header.attributes & COMPRESSION_MASK
+    ):
         return batch
     limit = decompressed_bytes_max(config)
     try:

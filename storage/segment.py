@@ -207,7 +207,8 @@ class Segment:
         if not position:
             self.first_timestamp = header.max_timestamp
         if self._unindexed_bytes > index_interval_bytes:
-            self._indexes.append(last_offset, position, self._newest)
+            newest = self.max_timestamp, self.max_timestamp_offset
+            self._indexes.append(last_offset, position, newest)
             self._unindexed_bytes = 0
         self._unindexed_bytes += header.size
         self.size = position + header.size

@@ -51,8 +51,10 @@ class ProducerSnapshots:
 
         Returns whether it was taken.
         """
-        interval = max(INTERVAL_BYTES, len(producers) * _INTERVAL_BYTES_PER_PRODUCER)
-        if not len(producers) or self.bytes_since <= interval:
+        count = len(producers)
+        if not count or self.bytes_since <= max(
+            INTERVAL_BYTES, count * _INTERVAL_BYTES_PER_PRODUCER
+        ):
             return False
         self.take(producers, offset)
         return True

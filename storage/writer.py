@@ -31,7 +31,7 @@ from typing import Final, Generic, Protocol, TypeAlias, TypeVar
 
 from ottla.core.clock import Clock
 from ottla.core.operating_system import move_to_this_core, open_semaphore
-from storage.write_queue import QueuedFile, WriteQueue
+from storage.write_queue import BRIEF_BYTES_MAX, QueuedFile, WriteQueue
 
 logger = logging.getLogger(__name__)
 
@@ -42,7 +42,7 @@ _Job: TypeAlias = tuple[Callable[[], object], Callable[[], object], list[bool]]
 SMALL: Final = "log-small"
 YIELDS_MAX: Final = 3
 GATHER_TURNS: Final = 4
-GATHER_MS: Final = 2
+GATHER_MS: Final = 4
 """While small appends come in crowds, a round waits for the next turn of the loop until one adds
 nothing, within both limits. The loop never sleeps for that. A round and its replication cost
 several times as much as an append."""
@@ -196,7 +196,7 @@ class _Rounds(Generic[T]):
         self._done = done
         self._crashed = crashed
         self._error: Exception | None = None
-        self._waiting: dict[T, None] = {}
+        self.waiting: dict[T, None] = {}
         self._added = 0
         """Calls of `add` for the round that is gathering."""
         self._gather_turns = gather_turns
@@ -204,14 +204,14 @@ class _Rounds(Generic[T]):
         """How many more rounds of one item it takes until an item counts as alone."""
 
     def add(self, item: T) -> None:
-        self._waiting[item] = None
+        self.waiting[item] = None
         if not self._added:
             self._loop.call_soon(self._end_turn)  # the rest of this turn may add more
         self._added += 1
 
     def start_if_alone(self) -> bool:
         """Begin the round at once, unless more items are likely to come in this turn."""
-        if self._added != 1 or self._crowded_rounds or self.is_busy or not self._waiting:
+        if self._added != 1 or self._crowded_rounds or self.is_busy or not self.waiting:
             return False
         self.start()
         return True
@@ -231,13 +231,13 @@ class _Rounds(Generic[T]):
         self._start_waiting()
 
     def _start_waiting(self) -> None:
-        if self._waiting and not self.is_busy:
+        if self.waiting and not self.is_busy:
             self.start()
 
     def start(self) -> None:
         """Begin a round, even an empty one."""
         if not self._crashed.done():
-            items, self._waiting, self.is_busy = [*self._waiting], {}, True
+            items, self.waiting, self.is_busy = [*self.waiting], {}, True
             self.meter.begin(self._clock)
             self._worker.start(partial(self._run, items), partial(self._finish, items))
 
@@ -258,7 +258,7 @@ class _Rounds(Generic[T]):
         except Exception as error:
             self._crashed.set_exception(error)
         self.is_busy = False
-        if self._waiting:
+        if self.waiting:
             self._loop.call_soon(self._start_waiting)
 
 
@@ -352,7 +352,10 @@ class DirectoryWriter:
         """Run the queue of a log soon. `size` is the number of bytes that were just added."""
         if size:
             self.unwritten_bytes += size
-            self._counted[log] = self._counted.get(log, 0) + size
+            self._counted[log] = counted = self._counted.get(log, 0) + size
+            if counted <= BRIEF_BYTES_MAX and log in self._small.waiting:
+                self._small.add(log)
+                return
         writes = log.writes
         if writes.is_next_slow:
             self._changes.add(log)
@@ -387,7 +390,7 @@ class DirectoryWriter:
                 self._repeated[log] = None
             elif len(writes):
                 self.submit(log)
-        if not self.is_behind:
+        if self.unwritten_bytes <= BEHIND_BYTES:
             self._progress.set()
 
 

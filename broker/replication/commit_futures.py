@@ -4,13 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeAlias
+from typing import Protocol, TypeAlias
 
 from broker.common.direct_future import DirectFuture
 from broker.replication.partition_machine import PartitionMachine
 from ottla.core.errors import ErrorCode, ProtocolError
 
 OnDone: TypeAlias = Callable[[asyncio.Future[None]], object]
+
+
+class Waiter(Protocol):
+    """Gets one call, in the middle of the replica's effects: it must not append or raise."""
+
+    def finish(self, result: None) -> None: ...
+    def fail(self, error: ProtocolError) -> None: ...
 
 
 class _Wait(DirectFuture[None]):
@@ -46,7 +53,7 @@ class CommitFutures:
     def __init__(self, machine: PartitionMachine) -> None:
         self._machine = machine
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._futures: dict[int, _Wait] = {}
+        self._futures: dict[int, Waiter] = {}
 
     def __len__(self) -> int:
         return len(self._futures)
@@ -86,6 +93,22 @@ class CommitFutures:
         self._futures[waiter] = future
         future.owner, future.waiter, future.on_done = self, waiter, None
         return future
+
+    def notify(self, waiter: Waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
+        """See `Replica.notify`."""
+        try:
+            if acks == 1:
+                number = self._machine.wait_written(next_offset, leader_epoch)
+            else:
+                number = self._machine.wait(next_offset, leader_epoch)
+        except ProtocolError as error:
+            waiter.fail(error)
+            return None
+        if number is None:
+            waiter.finish(None)
+        else:
+            self._futures[number] = waiter
+        return number
 
     def forget(self, waiter: int) -> None:
         del self._futures[waiter]

@@ -61,12 +61,14 @@ class Subscriber(Protocol):
 class ReplicaFeed:
     """The subscriptions of a partition, at most one per follower, and the bytes just appended."""
 
-    __slots__ = ("_unwritten", "subscriptions", "tail")
+    __slots__ = ("_unwritten", "awaited_end_offset", "subscriptions", "tail")
 
     def __init__(self, budget: TailBudget) -> None:
         self.tail = Tail(budget)
-        self._unwritten: list[tuple[int, int, bytes]] = []
+        self._unwritten: list[tuple[int, int, Buffer]] = []
         self.subscriptions: list[Subscriber] = []
+        self.awaited_end_offset = 0
+        """The offset after the last batch with acks=all."""
 
     def add(self, subscription: Subscriber) -> None:
         """Replace an earlier subscription of the same follower, also one on its other stream."""
@@ -85,13 +87,16 @@ class ReplicaFeed:
             self.tail.clear()
         return True
 
-    def appended(self, base_offset: int, next_offset: int, batch: bytes) -> None:
+    def appended(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
         """Keep a batch until it is written. Followers receive only what the leader has written."""
         if self.subscriptions:
             self._unwritten.append((base_offset, next_offset, batch))
 
     def written(self, end_offset: int) -> None:
         """Move the batches below `end_offset` to the tail, and wake the streams."""
+        if not self.subscriptions:
+            self._unwritten.clear()
+            return
         unwritten, size = self._unwritten, 0
         is_kept = self._first_position() is not None
         count = 0
@@ -123,7 +128,7 @@ class ReplicaFeed:
 
     def find(
         self, log: Log, position: int, bytes_max: int
-    ) -> tuple[list[bytes], int] | LogSlice | None:
+    ) -> tuple[list[Buffer], int] | LogSlice | None:
         """(whole batches from `position` on, offset after them) if the tail has them, otherwise
         their place in the log; None at the end of what is written.
 

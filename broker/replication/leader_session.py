@@ -116,6 +116,7 @@ class LeaderSession:
                     subscription.disk_reported(delay)
                     if subscription.slow != was_slow:
                         self._queue.speed_changed(subscription)
+        self._queue.wake_if_waiting()  # acknowledgements free credit
 
     def _subscribe(self, request: int, ask: Subscribe) -> None:
         try:
@@ -179,9 +180,7 @@ class LeaderSession:
             and not subscription.queued
             and subscription.position < partition.machine.log_end_offset
         ):
-            self._queue.add(subscription)
-        else:
-            self._queue.wake_if_waiting()
+            self._queue.add_or_gather(subscription)
 
     def _cannot_append(self, number: int, code: int) -> None:
         subscription = self._subscriptions.get(number)
@@ -246,9 +245,9 @@ class LeaderSession:
         ARRIVAL_MS_MAX."""
         return self._queue.is_gathering
 
-    def next_message(self) -> list[bytes] | None:
+    def next_message(self) -> list[Buffer] | None:
         """The next message in parts: at most about `message_bytes`, unless a batch is larger."""
-        parts: list[bytes] = []
+        parts: list[Buffer] = []
         if self._control:  # before the data: it may introduce new numbers
             self._add_control(parts)
         size = self._queue.send(parts, self._message_bytes, self._add_data)
@@ -261,11 +260,11 @@ class LeaderSession:
             self._queue.message_sent(self._last_message_ms)
         return parts
 
-    def _add_control(self, parts: list[bytes]) -> None:
+    def _add_control(self, parts: list[Buffer]) -> None:
         parts.append(bytes(self._control))
         self._control.clear()
 
-    def _add_data(self, parts: list[bytes], subscription: Subscription, available: int) -> int:
+    def _add_data(self, parts: list[Buffer], subscription: Subscription, available: int) -> int:
         """Add one data frame, if there is data and credit for it; returns its bytes."""
         partition = subscription.partition
         position = subscription.position
@@ -322,7 +321,7 @@ class LeaderSession:
 
     def _find_data(
         self, subscription: Subscription, bytes_max: int
-    ) -> tuple[list[bytes], int] | None:
+    ) -> tuple[list[Buffer], int] | None:
         """The next whole batches for the follower, and the offset after them.
 
         None if there is nothing to send, if a thread still reads the batches from disk, or if the

@@ -117,10 +117,12 @@ class Partition(Replica):
             self.note_failure(error)
             raise
         if not result.duplicate:
-            traffic = self.traffic
+            traffic, end_offset = self.traffic, result.last_offset + 1
             traffic.bytes_in += len(batch)
-            traffic.records_in += result.last_offset + 1 - result.base_offset
-            self.feed.appended(result.base_offset, result.last_offset + 1, result.batch)
+            traffic.records_in += end_offset - result.base_offset
+            self.feed.appended(result.base_offset, end_offset, result.batch)
+            if acks == ACKS_ALL:
+                self.feed.awaited_end_offset = end_offset
             if self.flush_due:
                 self.request_flush()
             if not log.directory.writer.is_running:

@@ -516,8 +516,6 @@ class PartitionMachine:
 
     def _maybe_advance(self, effects: list[Effect], now_ms: int) -> None:
         """Move the high watermark to the least log end of the maximal ISR, if that is higher."""
-        if self.role is not Role.LEADER or not self.enough_replicas:
-            return
         lowest = self.counted_end
         if lowest <= self.high_watermark:
             return
@@ -529,6 +527,8 @@ class PartitionMachine:
             if end is None or end <= self.high_watermark:
                 return
             lowest = min(lowest, end)
+        if self.role is not Role.LEADER or not self.enough_replicas:
+            return
         if len(self.followers) >= len(self.maximal_isr):
             lowest = min(lowest, self._end_of_joining(now_ms))
             if lowest <= self.high_watermark:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Protocol
 
-from broker.replication.commit_futures import CommitFutures
+from broker.replication.commit_futures import CommitFutures, Waiter
 from broker.replication.disk_delay import DiskDelay
 from broker.replication.feed import ReplicaFeed
 from broker.replication.interfaces import Admission, FetchWaiter, LeadershipChange, RemoteTier
@@ -211,14 +211,17 @@ class Replica:
         """Whether at least `flush.messages` records are not synced."""
         log = self.log
         return log is not None and (
-            log.log_end_offset - log.recovery_point >= log.config.flush_messages
+            log.log_end_offset >= log.config.flush_messages  # not by default, which saves a call
+            and log.log_end_offset - log.recovery_point >= log.config.flush_messages
         )
 
     @property
     def counted_end(self) -> int:
         """The log end that may be acknowledged (rule 9)."""
         log = self.usable_log
-        return log.recovery_point if self.durable else log.written_end_offset
+        return (
+            log.recovery_point if log.config.flush_messages == 1 else log.writes.written_end_offset
+        )
 
     # ---- who leads
 
@@ -270,6 +273,20 @@ class Replica:
         if self._is_dropped(next_offset, leader_epoch):
             return self._commits.dropped()
         return self._commits.wait_written(next_offset, leader_epoch)
+
+    def notify(self, waiter: Waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
+        """`wait_written` (acks=1) or `wait_committed`, without a future.
+
+        Return the number for `forget`, or None if `waiter` has been called already.
+        """
+        if self._dropped_in_epoch is not None and self._is_dropped(next_offset, leader_epoch):
+            waiter.fail(ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk is full"))
+            return None
+        return self._commits.notify(waiter, acks, next_offset, leader_epoch)
+
+    def forget(self, number: int) -> None:
+        """Give up a wait of `notify` that has not ended."""
+        self._commits.forget(number)
 
     def _is_dropped(self, next_offset: int, leader_epoch: int) -> bool:
         """A waiter for such an offset would be released by the batch that gets it next."""
@@ -436,7 +453,8 @@ class Replica:
         """The high watermark moved: save it, and notify followers and readers."""
         self.host.high_watermark_moved(self)
         self.feed.state_changed()
-        self._wake_fetchers()
+        if self._fetch_waiters:
+            self._wake_fetchers()
 
     def _become_leader(self, effect: BecameLeader) -> None:
         self.feed.cancel_all(ErrorCode.FENCED_LEADER_EPOCH)

@@ -4,22 +4,27 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeAlias
+from itertools import takewhile
+from typing import Final, TypeAlias
 
+from broker.replication.frames import Buffer
 from broker.replication.subscription import Subscription
 from broker.replication.throttle import Throttle
 from ottla.core.clock import Clock
 
-if TYPE_CHECKING:
-    from broker.replication.subscription import Subscription
-
 GATHER_BYTES: Final = 128 * 1024
 """So much goes at once, whatever is on its way."""
+UNAWAITED_BYTES: Final = 512 * 1024
+"""The same for one partition, if no producer waits for its followers (acks=0 or 1)."""
+LATE_MS: Final = 3
+"""A frame whose round trip exceeds the shortest by so much has met a busy broker."""
+QUIET_BYTES: Final = 8 * 1024
+"""A smaller frame never counts as late, so a quiet partition keeps its latency."""
 ARRIVAL_MS_MAX: Final = 20
 """A message that is not acknowledged for so long holds nothing up any more: one of the follower's
 disks may be slow."""
 ROUND_TRIP_MS_MAX: Final = 1_000
-LARGE_BYTES: Final = 64 * 1024
+LARGE_BYTES: Final = 128 * 1024
 """A partition that sends so much at once has its turn after the others."""
 SHARED_MS: Final = 1_000
 SHARED_BYTES_PER_MS: Final = 256 * 1024
@@ -30,7 +35,7 @@ THROTTLED_SHARE_MS = 200
 """The bytes in flight to throttled replicas are what this broker's rate allows in this time. A
 follower that throttles as well has to accept them all, from each of its leaders."""
 
-Send: TypeAlias = Callable[[list[bytes], Subscription, int], int]
+Send: TypeAlias = Callable[[list[Buffer], Subscription, int], int]
 """Add at most so many bytes of a subscription to the parts of a message; returns how many."""
 
 # When a leader's stream sends what was appended, and when it waits for more.
@@ -41,6 +46,10 @@ Send: TypeAlias = Callable[[list[bytes], Subscription, int], int]
 # nothing.
 #
 # Waiting longer makes messages larger, but is slower, because the followers are idle meanwhile.
+#
+# That does not matter if no producer waits for the followers. Such a partition has one frame on its
+# way, as with Kafka's fetches. If that frame was late, the next one follows ARRIVAL_MS_MAX after
+# it, which leaves more of a busy broker's time to the producers.
 
 
 class Gathering:
@@ -105,6 +114,7 @@ class SendQueue:
         "_catch_up",
         "_clock",
         "_credit_bytes",
+        "_deferred",
         "_gathering",
         "_internal",
         "_large",
@@ -140,6 +150,8 @@ class SendQueue:
         self._others: deque[Subscription] = deque()
         self._slow: deque[Subscription] = deque()
         self._large: deque[Subscription] = deque()
+        self._deferred: dict[Subscription, None] = {}
+        """Subscriptions whose data waits for `gather_until_ms`, in the order of their arrival."""
         self._shared_until_ms = 0
         self._round_trip_ms = ROUND_TRIP_MS_MAX
         self._throttled: deque[Subscription] = deque()
@@ -174,15 +186,36 @@ class SendQueue:
     def appended(self, subscription: Subscription, size: int) -> None:
         """The leader appended `size` bytes to the subscription's partition."""
         ends_wait = self._gathering.appended(size)
+        subscription.gathered_bytes += size
         if not subscription.queued:
             subscription.large |= size >= LARGE_BYTES
-            self.add(subscription)
-        elif ends_wait:
+            self.add_or_gather(subscription)
+        if ends_wait and (self._others or self._internal or self._slow):
             self._wake()
+
+    def add_or_gather(self, subscription: Subscription) -> None:
+        """Like `add`, unless the data may wait for more."""
+        if (
+            subscription.partition.feed.awaited_end_offset > subscription.position
+            or subscription.gathered_bytes >= UNAWAITED_BYTES
+            or self._clock.now_ms() >= subscription.gather_until_ms
+        ):
+            self.add(subscription)
+        else:
+            self._deferred[subscription] = None
+            if not self.is_gathering:
+                self._wake()  # so that the shell starts its timer
 
     def wake_if_waiting(self) -> None:
         """Something changed that can let a waiting subscription send."""
-        if self._others or self._internal or self._large or self._slow or self._throttled:
+        if (
+            self._others
+            or self._internal
+            or self._large
+            or self._slow
+            or self._throttled
+            or self._deferred
+        ):
             self._wake()
 
     def clear(self) -> None:
@@ -192,21 +225,27 @@ class SendQueue:
         self._slow.clear()
         self._large.clear()
         self._throttled.clear()
+        self._deferred.clear()
 
     # ---- sending
 
-    def send(self, parts: list[bytes], bytes_max: int, send: Send) -> int:
+    def send(self, parts: list[Buffer], bytes_max: int, send: Send) -> int:
         """Give each waiting subscription at most one turn; returns the bytes that were added.
 
         A turn is a call of `send`. The last one can exceed `bytes_max`, by the size of a batch.
         """
+        if self._deferred:
+            now_ms = self._clock.now_ms()
+            for due in [*takewhile(lambda one: one.gather_until_ms <= now_ms, self._deferred)]:
+                del self._deferred[due]
+                self.add(due, wakes=False)
+        self.is_gathering = bool(self._deferred)
         if not (self._others or self._internal or self._large or self._slow or self._throttled):
-            self.is_gathering = False
             return 0
         now_ms = self._clock.now_ms()
         size = 0
         waits = not self._catch_up and self._gathering.waits(now_ms)
-        self.is_gathering = waits and bool(self._others or self._internal or self._slow)
+        self.is_gathering |= waits and bool(self._others or self._internal or self._slow)
         if not waits:
             for queue in (self._internal, self._others, self._slow):
                 if queue:
@@ -225,7 +264,7 @@ class SendQueue:
         self,
         queue: deque[Subscription],
         credit_bytes: int,
-        parts: list[bytes],
+        parts: list[Buffer],
         bytes_max: int,
         send: Send,
     ) -> int:
@@ -242,7 +281,7 @@ class SendQueue:
                 size += send(parts, subscription, bytes_max - size)
         return size
 
-    def _send_throttled(self, parts: list[bytes], bytes_max: int, send: Send) -> int:
+    def _send_throttled(self, parts: list[Buffer], bytes_max: int, send: Send) -> int:
         """The same for throttled replicas, within the rate and their part of the credit."""
         queue = self._throttled
         now_ms = self._clock.now_ms()
@@ -287,6 +326,11 @@ class SendQueue:
         partition has no more."""
         now_ms = self._clock.now_ms()
         subscription.in_flight.append((subscription.position, size, now_ms))
+        subscription.gathered_bytes = 0
+        may_gather = is_all and not self._catch_up
+        subscription.gather_until_ms = now_ms + ARRIVAL_MS_MAX if may_gather else 0
+        if self._deferred:
+            self._deferred.pop(subscription, None)
         if size < LARGE_BYTES and not subscription.large:
             self._shared_until_ms = now_ms + SHARED_MS
         subscription.large = size >= LARGE_BYTES
@@ -303,12 +347,15 @@ class SendQueue:
     def acknowledged(self, subscription: Subscription, log_end_offset: int) -> None:
         """The follower has everything below `log_end_offset`."""
         in_flight = subscription.in_flight
-        freed = 0
+        freed = taken_ms = 0
         while in_flight and in_flight[0][0] <= log_end_offset:
             _, size, sent_ms = in_flight.popleft()
             freed += size
-        if freed and self._round_trip_ms > 1:
-            self._round_trip_ms = min(self._round_trip_ms, self._clock.now_ms() - sent_ms)
+        if freed and (freed >= QUIET_BYTES or self._round_trip_ms > 1):
+            taken_ms = self._clock.now_ms() - sent_ms
+            self._round_trip_ms = min(self._round_trip_ms, taken_ms)
+        if freed < QUIET_BYTES or taken_ms < self._round_trip_ms + LATE_MS:
+            subscription.gather_until_ms = 0
         self._free(subscription, freed)
 
     def forget(self, subscription: Subscription) -> None:

@@ -6,9 +6,10 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import NoReturn, TypeAlias
 
+from broker.replication.frames import Buffer
 from broker.replication.transport import ReplicaStream
 
-NextMessage: TypeAlias = Callable[[], Sequence[bytes] | None]
+NextMessage: TypeAlias = Callable[[], Sequence[Buffer] | None]
 
 
 class Sender:
@@ -25,7 +26,7 @@ class Sender:
         self._stream = stream
         self._loop = asyncio.get_running_loop()
         self._is_due = False
-        self._unsent: asyncio.Future[Sequence[bytes]] | None = None
+        self._unsent: asyncio.Future[Sequence[Buffer]] | None = None
         """What `run` waits for. None or done while it does not."""
 
     def wake(self) -> None:

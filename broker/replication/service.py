@@ -25,6 +25,7 @@ from broker.generated.replication_pb2 import (
     StreamWelcome,
 )
 from broker.replication.cold_reads import ColdReads
+from broker.replication.frames import Buffer
 from broker.replication.leader_session import LeaderSession
 from broker.replication.replica import Replica
 from broker.replication.send_queue import ARRIVAL_MS_MAX
@@ -220,7 +221,7 @@ class ReplicationService:
     async def _send(self, session: LeaderSession, sender: Sender) -> None:
         loop, timer_due = asyncio.get_running_loop(), 0.0
 
-        def next_message() -> list[bytes] | None:
+        def next_message() -> list[Buffer] | None:
             nonlocal timer_due
             if (parts := session.next_message()) is not None:
                 return parts

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, NoReturn, Protocol
 
 from broker.replication.disk_delay import SLOW_MS, DiskDelay
-from broker.replication.frames import Subscribe
+from broker.replication.frames import Buffer, Subscribe
 from broker.replication.replica import Replica
 from broker.replication.throttle import NOT_THROTTLED
 from broker.replication.truncation import Verdict, decide_verdict
@@ -58,6 +58,8 @@ class Subscription:
         "active",
         "catch_up",
         "follower_id",
+        "gather_until_ms",
+        "gathered_bytes",
         "in_flight",
         "in_flight_bytes",
         "large",
@@ -90,6 +92,10 @@ class Subscription:
         self.in_flight: deque[tuple[int, int, int]] = deque()
         """(offset after the frame, bytes, `now_ms` of sending), in the order sent."""
         self.in_flight_bytes = 0
+        self.gathered_bytes = 0
+        """Written since the last frame."""
+        self.gather_until_ms = 0
+        """Until then, data for which no producer waits need not be sent."""
         self.queued = False
         self.large = False
         """Whether its last frame was large, or its next one will be."""
@@ -216,14 +222,14 @@ class Subscription:
 
     # ---- reading
 
-    def find_kept(self, bytes_max: int) -> tuple[list[bytes], int] | None:
+    def find_kept(self, bytes_max: int) -> tuple[list[Buffer], int] | None:
         """Like `find`, for the usual case: the follower is in sync, and the batches in memory."""
         partition = self.partition
         if self.catch_up or self.follower_id not in partition.machine.maximal_isr:
             return None
         return partition.feed.tail.read(self.position, bytes_max)
 
-    def find(self, bytes_max: int) -> tuple[list[bytes], int] | LogSlice | None:
+    def find(self, bytes_max: int) -> tuple[list[Buffer], int] | LogSlice | None:
         """The next whole batches from `position` on, and the offset after them. None at the end.
 
         Batches that are no longer in memory are returned as their place in the files of the log.
@@ -273,7 +279,7 @@ class Subscription:
             return False
         return throttled.sends(partition.machine.node_id)
 
-    def belongs_elsewhere(self, found: tuple[list[bytes], int] | LogSlice | None) -> bool:
+    def belongs_elsewhere(self, found: tuple[list[Buffer], int] | LogSlice | None) -> bool:
         """Whether the follower's other stream is the right one (rule 11); `find` returned `found`.
 
         A follower that lags far behind moves to the catch-up stream, and back when it is near. For
@@ -311,7 +317,7 @@ class Subscription:
         return self.follower_id in self.partition.machine.maximal_isr
 
     def _lags_by_more(
-        self, bytes_max: int, found: tuple[list[bytes], int] | LogSlice | None = None
+        self, bytes_max: int, found: tuple[list[Buffer], int] | LogSlice | None = None
     ) -> bool:
         """OFFSET_OUT_OF_RANGE."""
         log = self.partition.usable_log

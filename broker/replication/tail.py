@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from bisect import bisect_left
 
+from broker.replication.frames import Buffer
+
 PARTITION_BYTES_MAX = 4 * 1024 * 1024
 
 
@@ -30,10 +32,10 @@ class Tail:
         self._budget = budget
         self._bases: list[int] = []
         self._ends: list[int] = []
-        self._chunks: list[bytes] = []
+        self._chunks: list[Buffer] = []
         self._size = 0
 
-    def append(self, base_offset: int, next_offset: int, batch: bytes) -> None:
+    def append(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
         """Keep one appended batch, [base_offset, next_offset); forget all when it does not fit."""
         size = len(batch)
         if self._ends and self._ends[-1] != base_offset:
@@ -48,7 +50,7 @@ class Tail:
         self._size += size
         self._budget.free_bytes -= size
 
-    def read(self, position: int, bytes_max: int) -> tuple[list[bytes], int] | None:
+    def read(self, position: int, bytes_max: int) -> tuple[list[Buffer], int] | None:
         """(chunks, offset after them) from `position`; at least one chunk. None: ask the log."""
         bases = self._bases
         index = bisect_left(bases, position)

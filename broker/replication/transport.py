@@ -14,6 +14,7 @@ from typing import NoReturn, Protocol, TypeAlias
 from broker.common.internal.dialing import open_call
 from broker.common.internal.messages import Message
 from broker.replication.settings import ReplicationSettings
+from storage.vfs import Buffer
 
 SERVICE = "ottla.replication.v1.Replication"
 METHOD = "Stream"
@@ -35,11 +36,11 @@ class ReplicaStream(Protocol):
         while True:
             receive(await self.read())
 
-    async def write(self, *parts: bytes) -> None:
+    async def write(self, *parts: Buffer) -> None:
         """Send `parts` as one message, and wait until the transport accepts more; StreamClosed."""
         ...
 
-    def try_write(self, parts: Sequence[bytes]) -> bool:
+    def try_write(self, parts: Sequence[Buffer]) -> bool:
         """Send `parts` as one message. False: nothing was sent, and `write` has to do it."""
         return False
 

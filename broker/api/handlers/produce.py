@@ -22,6 +22,8 @@ With acks=0 there is no response. An error then closes the connection, so that t
 
 Transactional batches may be appended later. The first batch of a transaction in a partition waits
 for the coordinator, and later batches of the same producer wait behind it (`admission`).
+
+Most requests with one batch take a shorter path to `admit` (network/single_batch.py).
 """
 
 from __future__ import annotations
@@ -35,13 +37,14 @@ from broker.api.discovery.endpoints import leader_hint
 from broker.api.handlers.spec import CloseConnection, HandlerSpec, Reply, RequestContext
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.session import Session, client_text
 from broker.common.direct_future import DirectFuture
 from broker.coordinators.transactions.admission import BatchOrigin
 from broker.replication.commit_futures import call_when_done
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Buffer
-from ottla.protocol.messages.produce_request import ProduceRequest
+from ottla.protocol.messages.produce_request import PartitionProduceData, ProduceRequest
 from ottla.protocol.messages.produce_response import (
     BatchIndexAndErrorMessage,
     LeaderIdAndEpoch,
@@ -56,7 +59,7 @@ from ottla.record.batch import (
     TRANSACTIONAL_BIT,
     read_header,
 )
-from storage.message_rules import needs_preparing, prepare
+from storage.message_rules import Prepared, needs_preparing, prepare
 from storage.pace import AT_ONCE, SLICED, Pace, TooLong, detach, drain, start, wait
 from storage.time_slicing import FREE_STEPS, paced
 
@@ -65,6 +68,7 @@ if TYPE_CHECKING:
     from broker.replication.interfaces import Appended
     from broker.replication.partition import Partition
 
+TIMED_OUT: Final = "the in-sync replicas did not confirm the batch in time"
 _FIRST_SERVED_VERSION: Final = 3
 _ATTRIBUTES_LOW_AT: Final = ATTRIBUTES_POSITION + 1
 
@@ -116,7 +120,7 @@ def _produce(
     refusal = _refusal(version, request)
     if refusal is not None:
         return fail(request, version, refusal.code, refusal.message)
-    replicas, refused, limit = services.replicas, services.refused_batches, services.producer_limit
+    replicas = services.replicas
     transactional_id = request.transactional_id
     by_id = version >= 13
     may_wait = pace is not AT_ONCE
@@ -146,45 +150,15 @@ def _produce(
                     partition = replicas.partition_by_id(topic.topic_id, index)
                 else:
                     partition = replicas.partition(topic.name, index)
-                if partition.internal:
-                    raise ProtocolError(
-                        ErrorCode.INVALID_TOPIC_EXCEPTION,
-                        "this topic is internal; only the cluster's coordinators write to it",
-                    )
                 batch = _checked(data.records)
-                log, prepared = partition.log, None
+                log = partition.log
                 if log is not None and log.directory.writer.is_behind and may_wait:
                     if pace is None:
                         raise TooLong
                     may_wait = False
                     wait(log.directory.writer.catch_up())
                     log = partition.log
-                timestamp_ms = services.clock.timestamp_ms()
-                if (
-                    log is not None
-                    and needs_preparing(batch, log.config, timestamp_ms)
-                    and partition.is_leader
-                ):
-                    if pace is None:
-                        raise TooLong
-                    prepared = prepare(batch, log.config, timestamp_ms, pace)
-                if log is not None and log.config.schema_rules and partition.is_leader:
-                    if services.schemas is None:  # the node is still starting
-                        raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-                    validator = services.schemas().validator
-                    if pace or not validator.accepts_at_once(partition.topic, batch, log.config):
-                        prepared = validator.prepare(
-                            partition.topic, batch, prepared, log.config, timestamp_ms, pace
-                        )
-                        if isinstance(prepared.outcome, RecordsRefused):
-                            reason, now_ms = str(prepared.outcome.message), services.clock.now_ms()
-                            validator.refusals.note(
-                                partition.topic, context.client(), reason, now_ms
-                            )
-                if refused.refusals:
-                    refused.check(topic_key, partition, batch, services.clock.now_ms())
-                if limit is not None and limit.is_full:
-                    limit.check(partition, batch)
+                prepared = admit(services, context.session, partition, topic_key, batch, pace)
                 if _is_transactional(batch):
                     if transactional_id is None:
                         raise ProtocolError(
@@ -210,28 +184,109 @@ def _produce(
                 elif acks and log is not None and log.written_end_offset < end:
                     waiting.append((partition.wait_written(end, leader_epoch), result))
             except ProtocolError as error:
-                _write_error(result, error.code, error.message, version)
-                services.errors.note(ApiKey.PRODUCE, error.code)
-                if version >= 8 and isinstance(error, RecordsRefused):
-                    result.record_errors = [
-                        BatchIndexAndErrorMessage(index, fault)
-                        for index, fault in error.record_errors
-                    ]
+                _note_refusal(services, version, topic_key, data, result, error)
                 failed.append((topic_key, result))
-                refused.note(topic_key, index, data.records, error.code, services.clock.now_ms())
         topics.append(TopicProduceResponse(topic.name, topic.topic_id, results))
     response = ProduceResponse(topics)
+    if failed:
+        _report_failed(services, context.session, request, version, response, failed)
     if acks == 0:
-        for name, result in failed:
-            shown = name if isinstance(name, str) else name.hex()
-            code = ErrorCode(result.error_code).name
-            raise CloseConnection(f"Produce with acks=0 to {shown}-{result.index}: {code}")
         return None
-    if failed and version >= 10:
-        _add_hints(services, context.session.listener_name, response, failed)
     if not waiting:
         return response
     return _Commit(services, response, waiting, version, request.timeout_ms).future
+
+
+def admit(
+    services: BrokerServices,
+    session: Session,
+    partition: Partition,
+    topic_key: str | bytes,
+    batch: memoryview,
+    pace: Pace | None,
+) -> Prepared | None:
+    """Apply all rules for a client's batch that the append itself does not. Raises ProtocolError.
+
+    Without `pace`, raise TooLong if the records have to be read. Nothing has changed then.
+    """
+    if partition.internal:
+        raise ProtocolError(
+            ErrorCode.INVALID_TOPIC_EXCEPTION,
+            "this topic is internal; only the cluster's coordinators write to it",
+        )
+    log, prepared, timestamp_ms = partition.log, None, services.clock.timestamp_ms()
+    if log is not None and needs_preparing(batch, log.config, timestamp_ms) and partition.is_leader:
+        if pace is None:
+            raise TooLong
+        prepared = prepare(batch, log.config, timestamp_ms, pace)
+    if log is not None and log.config.schema_rules and partition.is_leader:
+        if services.schemas is None:  # the node is still starting
+            raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        validator = services.schemas().validator
+        if pace or not validator.accepts_at_once(partition.topic, batch, log.config):
+            prepared = validator.prepare(
+                partition.topic, batch, prepared, log.config, timestamp_ms, pace
+            )
+            if isinstance(prepared.outcome, RecordsRefused):
+                client = client_text(session.client_id, session.host, session.port)
+                reason, now_ms = str(prepared.outcome.message), services.clock.now_ms()
+                validator.refusals.note(partition.topic, client, reason, now_ms)
+    if services.refused_batches.refusals:
+        services.refused_batches.check(topic_key, partition, batch, services.clock.now_ms())
+    if (limit := services.producer_limit) is not None and limit.is_full:
+        limit.check(partition, batch)
+    return prepared
+
+
+def refuse(
+    services: BrokerServices,
+    session: Session,
+    request: ProduceRequest,
+    version: int,
+    error: ProtocolError,
+) -> ProduceResponse:
+    """The response to a request whose only batch was refused. CloseConnection with acks=0."""
+    (topic,) = request.topic_data
+    (data,) = topic.partition_data
+    topic_key = topic.topic_id if version >= 13 else topic.name
+    result = PartitionProduceResponse(data.index)
+    _note_refusal(services, version, topic_key, data, result, error)
+    response = ProduceResponse([TopicProduceResponse(topic.name, topic.topic_id, [result])])
+    _report_failed(services, session, request, version, response, [(topic_key, result)])
+    return response
+
+
+def _note_refusal(
+    services: BrokerServices,
+    version: int,
+    topic_key: str | bytes,
+    data: PartitionProduceData,
+    result: PartitionProduceResponse,
+    error: ProtocolError,
+) -> None:
+    _write_error(result, error.code, error.message, version)
+    services.errors.note(ApiKey.PRODUCE, error.code)
+    if version >= 8 and isinstance(error, RecordsRefused):
+        result.record_errors = [BatchIndexAndErrorMessage(*one) for one in error.record_errors]
+    now_ms = services.clock.now_ms()
+    services.refused_batches.note(topic_key, data.index, data.records, error.code, now_ms)
+
+
+def _report_failed(
+    services: BrokerServices,
+    session: Session,
+    request: ProduceRequest,
+    version: int,
+    response: ProduceResponse,
+    failed: list[tuple[str | bytes, PartitionProduceResponse]],
+) -> None:
+    if request.acks == 0:
+        name, result = failed[0]
+        shown = name if isinstance(name, str) else name.hex()
+        code = ErrorCode(result.error_code).name
+        raise CloseConnection(f"Produce with acks=0 to {shown}-{result.index}: {code}")
+    if version >= 10:
+        _add_hints(services, session.listener_name, response, failed)
 
 
 class _Commit:
@@ -266,8 +321,9 @@ class _Commit:
         self._left = len(waiting)
         self._has_failed = False
         self._deadline_s = loop.time() + timeout_ms / 1000
-        if len(waiting) == 1:
-            call_when_done(waiting[0][0], self._on_committed)
+        if len(waiting) <= FREE_STEPS:
+            for committed, _ in waiting:
+                call_when_done(committed, self._on_committed)
         else:
             for committed, _ in paced(waiting):
                 committed.add_done_callback(self._on_committed)
@@ -301,8 +357,7 @@ class _Commit:
                 # The partition can then forget the wait. Otherwise, a partition that cannot commit
                 # would collect them.
                 committed.cancel()
-                message = "the in-sync replicas did not confirm the batch in time"
-                self._fail(result, ErrorCode.REQUEST_TIMED_OUT, message)
+                self._fail(result, ErrorCode.REQUEST_TIMED_OUT, TIMED_OUT)
             elif committed.cancelled():
                 self._fail(result, ErrorCode.UNKNOWN_SERVER_ERROR, "")
             elif (error := committed.exception()) is None:

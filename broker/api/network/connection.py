@@ -34,16 +34,15 @@ from typing import Any, Final, Protocol, cast
 
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network.client_log import ClientLog
-from broker.api.network.dispatch import Dispatcher, Exchange
+from broker.api.network.dispatch import Dispatcher
+from broker.api.network.exchange import Exchange
 from broker.api.network.framing import REQUEST_BYTES_MIN, TURN_BYTES, FrameBuffer
 from broker.api.network.limits import BufferPool, Mute, NetworkLimits, NodeAccount, OwnerAccount
-from broker.api.network.pending import Failed, Slot
 from broker.api.network.transfer import Outbox
 from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.authentication import Authentication, SaslListener, State
 from broker.api.security.session import Session
 from broker.common.addresses import Address
-from broker.common.direct_future import DirectFuture
 from broker.common.fair_share import owner_of
 from broker.common.peers import end_when_revoked
 from ottla.core.clock import Clock, client_timestamp_ms
@@ -147,7 +146,7 @@ class Connection(asyncio.BufferedProtocol):
             self._frames.limit_name = "sasl.server.max.receive.size"
         self._transport: asyncio.Transport | None = None
         self._outbox: Outbox | None = None
-        self._slots: deque[Slot] = deque()  # in request order
+        self._slots: deque[Exchange] = deque()  # in request order
         self._slot_bytes = 0
         self._large_bytes = 0  # taken for a large frame from the next account
         self._account = host.account.of("")  # until the client is known
@@ -230,8 +229,13 @@ class Connection(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self.quiet_since_ms = None
-        self._frames.received(nbytes)
+        is_drained = self._frames.received(nbytes)
+        if self._large_bytes and not self._session.uses_tls:
+            nbytes //= 4
         self._serve()
+        if is_drained and not self._session.uses_tls:
+            self._received_bytes = 0  # after a short read, the loop turns to the others by itself
+            return
         self._received_bytes += nbytes
         if self._received_bytes >= TURN_BYTES:
             # The loop would read a fast peer up to 32 times in a row.
@@ -377,7 +381,7 @@ class Connection(asyncio.BufferedProtocol):
                     return
                 start, end = frame
                 exchange = (
-                    self._dispatch(self._session, frames.view, start, end)
+                    self._dispatch(self._session, frames.view, start, end, is_for_wire=True)
                     if self._sasl is None
                     else self._dispatch_guarded(self._sasl, start, end)
                 )
@@ -386,12 +390,12 @@ class Connection(asyncio.BufferedProtocol):
                     return
                 if exchange.throttle_ms:
                     self._mute.extend(exchange.throttle_ms)
-                has_response = exchange.has_response
+                has_response = exchange.is_done
                 if has_response and not self._slots:
                     if exchange.reply is not None:
                         out = self._append_response(exchange, out)
                 else:
-                    self._wait_for(exchange, end - start, has_response)
+                    self._wait_for(exchange, end - start)
                 if self._session.busy is not None:
                     self._session.busy.add_done_callback(partial(self._on_work_done, exchange))
                     break
@@ -442,7 +446,7 @@ class Connection(asyncio.BufferedProtocol):
                 # The delay slows down a client that connects again at once.
                 self._end_later(reason, sasl.listener.failure_delay_ms)
                 return None
-        return self._dispatch(self._session, view, start, end)
+        return self._dispatch(self._session, view, start, end, is_for_wire=True)
 
     def _append_response(self, exchange: Exchange, out: bytearray) -> bytearray:
         """Encode a response whose turn it is. Return the buffer for the next response."""
@@ -564,25 +568,17 @@ class Connection(asyncio.BufferedProtocol):
 
     # --- responses that wait ---
 
-    def _wait_for(self, exchange: Exchange, request_bytes: int, has_response: bool) -> None:
-        slot = Slot(exchange, request_bytes, self._account)
-        if has_response:
-            slot.is_done = True  # it waits only for earlier responses
-        else:
-            awaitable: Awaitable[Any] = exchange.reply
-            exchange.reply = None
-            if isinstance(awaitable, asyncio.Future):
-                future = awaitable
-                if exchange.row.spec.borrows:
-                    exchange.request = None  # else a waiting produce would keep a large buffer
-            else:
-                future = self._start(awaitable)
-            slot.waiting_for = future
-            if isinstance(future, DirectFuture) and not future.done():
-                future.on_done = partial(self._on_response, slot)
-            else:
-                future.add_done_callback(partial(self._on_response, slot))
-        self._slots.append(slot)
+    def _wait_for(self, exchange: Exchange, request_bytes: int) -> None:
+        """Give a slot to a request that waits for its response, or only for earlier ones."""
+        if not exchange.is_done and (awaitable := exchange.reply) is not None:
+            if not isinstance(awaitable, asyncio.Future):
+                awaitable = self._start(awaitable)
+            elif exchange.row.spec.borrows:
+                exchange.request = None  # else a waiting produce would keep a large buffer
+            exchange.wait_for(awaitable)
+        exchange.on_done = self._on_response
+        exchange.account, exchange.request_bytes = self._account, request_bytes
+        self._slots.append(exchange)
         self._slot_bytes += request_bytes
         self._account.enter(request_bytes)
 
@@ -594,29 +590,15 @@ class Connection(asyncio.BufferedProtocol):
             raise CloseConnection("the node is shutting down")
         return task
 
-    def _on_response(self, slot: Slot, future: asyncio.Future[Any]) -> None:
-        slot.is_done = True
-        slot.waiting_for = None
-        if slot.is_dropped:
-            if not future.cancelled():
-                future.exception()  # retrieved, so that asyncio does not log it later
-            slot.account.leave(slot.request_bytes)
+    def _on_response(self, exchange: Exchange) -> None:
+        if exchange is not self._slots[0]:
             return
-        exchange = slot.exchange
-        if future.cancelled():
-            # Only a node that shuts down cancels requests. The peer sees a closed connection.
-            exchange.reply = CloseConnection("the request was cancelled by the shutdown")
-        elif (error := future.exception()) is not None:
-            exchange.reply = error
-        else:
-            reply = future.result()
-            exchange.reply = reply.error if reply.__class__ is Failed else reply
-        # A DirectFuture calls this from other work. Sending must then neither serve requests that
-        # were held back, nor overtake the responses of a round, nor pause.
-        is_idle = self._is_reading and not self._is_serving and current_work() is None
-        if is_idle and len(self._slots) == 1:
+        # This is called from other work. Sending must then neither serve requests that were held
+        # back, nor overtake the responses of a round, nor pause.
+        is_only = len(self._slots) == 1
+        if is_only and self._is_reading and not self._is_serving and current_work() is None:
             self._flush_slots()
-        elif slot is self._slots[0] and not self._is_flush_scheduled:
+        elif not self._is_flush_scheduled:
             # Send at the end of this turn of the loop, since one advance of a high watermark
             # completes many requests.
             self._is_flush_scheduled = True
@@ -631,10 +613,9 @@ class Connection(asyncio.BufferedProtocol):
         out = bytearray()
         try:
             while slots and slots[0].is_done:
-                slot = slots.popleft()
-                self._slot_bytes -= slot.request_bytes
-                slot.account.leave(slot.request_bytes)
-                exchange = slot.exchange
+                exchange = slots.popleft()
+                self._slot_bytes -= exchange.request_bytes
+                exchange.account.leave(exchange.request_bytes)
                 if isinstance(exchange.reply, BaseException):
                     exchange.reply = self._host.dispatcher.failure(exchange, exchange.reply)
                 if exchange.reply is not None:
@@ -657,14 +638,12 @@ class Connection(asyncio.BufferedProtocol):
         """Discard the waiting responses: the peer is gone, or an earlier response has failed."""
         slots, self._slots = self._slots, deque()
         self._slot_bytes = 0
-        for slot in slots:
-            slot.is_dropped = True
-            if slot.is_done:
-                slot.account.leave(slot.request_bytes)
-            elif slot.waiting_for is not None and not isinstance(slot.waiting_for, asyncio.Task):
-                # Nobody reads the result of this wait. Tasks run to their end, since half of their
-                # work is of no use.
-                slot.waiting_for.cancel()
+        for exchange in slots:
+            exchange.on_done = _leave_account
+            if exchange.is_done:
+                _leave_account(exchange)
+            else:
+                exchange.cancel()
 
     # --- closing ---
 
@@ -680,3 +659,7 @@ class Connection(asyncio.BufferedProtocol):
     def _maybe_close(self) -> None:
         if self._transport is not None and self.is_idle and not self._transport.is_closing():
             self._transport.close()
+
+
+def _leave_account(exchange: Exchange) -> None:
+    exchange.account.leave(exchange.request_bytes)

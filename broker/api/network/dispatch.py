@@ -22,13 +22,14 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from struct import Struct
 from time import perf_counter_ns
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from broker.api.audit.audit import Audit
+from broker.api.handlers import produce
 from broker.api.handlers.spec import (
     CloseConnection,
     EncodedResponse,
@@ -38,18 +39,19 @@ from broker.api.handlers.spec import (
     RequestContext,
     Response,
 )
+from broker.api.network.exchange import Exchange, Row
 from broker.api.network.refusals import with_refusals
+from broker.api.network.single_batch import VERSIONS, SingleBatch
 from broker.api.network.transfer import Part, read_cached
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.authorizer import Authorizer
 from broker.api.security.forwarded import FORWARDED, catch_up_ms
-from broker.api.security.permissions import AccessCheck, access_checks, may_do_all, permitted
+from broker.api.security.permissions import access_checks, may_do_all, permitted
 from broker.api.security.session import Session
 from broker.common.measures import Durations
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.logs import request_fields
 from ottla.protocol.api import ApiKey, api_spec, request_header_version, response_header_version
 from ottla.protocol.message import Message
 from ottla.protocol.stepwise import TEXT_BYTES_MAX, Stepwise, decode_if_short, has_more_elements
@@ -80,80 +82,6 @@ _COPIED_BYTES_MAX: Final = 1 << 20
 """A larger encoded response is sent from its own buffer."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Row:
-    """An API that was requested, with the properties of its versions that dispatch needs."""
-
-    spec: HandlerSpec
-    request_type: Any
-    response_type: Any
-    flexible_request: tuple[bool, ...]
-    """By version: whether the request header ends with tagged fields."""
-    flexible_response: tuple[bool, ...]
-    has_error_code: bool
-    """Whether the response has an error code for the whole request."""
-    access_checks: tuple[tuple[AccessCheck, ...], ...]
-    """By version: what the authorizer is asked about a request."""
-    requests: list[int]
-    """How many requests were received, by version."""
-    durations: Durations
-    """Times from the dispatch of a request until its response is encoded."""
-    is_forwarded: bool
-    """Whether the controller makes the changes that the request asks for."""
-
-
-class Exchange:
-    """One request, and what its response needs."""
-
-    __slots__ = (
-        "correlation_id",
-        "is_counted",
-        "reply",
-        "request",
-        "row",
-        "session",
-        "started_ns",
-        "throttle_ms",
-        "version",
-    )
-
-    def __init__(
-        self,
-        session: Session,
-        row: _Row,
-        version: int,
-        correlation_id: int,
-        request: Any,
-        reply: Any,
-    ) -> None:
-        self.session = session
-        self.row = row
-        self.started_ns = perf_counter_ns()
-        self.is_counted = False  # as an error
-        self.version = version
-        self.correlation_id = correlation_id
-        self.request = request
-        self.reply = reply
-        """A message, an EncodedResponse, None for no response, or an awaitable of one of these."""
-        self.throttle_ms = 0
-        """How long the client has to pause because of its quotas."""
-
-    @property
-    def has_response(self) -> bool:
-        kind = self.reply.__class__
-        return kind is self.row.response_type or kind is EncodedResponse or self.reply is None
-
-    def log_fields(self) -> dict[str, Any]:
-        """The fields of a log line about this request."""
-        return request_fields(
-            self.session.connection_id,
-            self.correlation_id,
-            self.session.client_id,
-            self.row.spec.api_key.name,
-            self.version,
-        )
-
-
 class Dispatcher:
     """The table of handlers, shared by all connections."""
 
@@ -169,8 +97,8 @@ class Dispatcher:
         self._quotas = quotas
         self._audit = audit
         self._handlers = {int(handler.api_key): handler for handler in handlers}
-        self._rows: dict[int, _Row] = {}
-        self._intercepted: dict[int, _Row] = {}  # the original rows
+        self._rows: dict[int, Row] = {}
+        self._intercepted: dict[int, Row] = {}  # the original rows
         self._logs_requests = logger.isEnabledFor(logging.DEBUG)
         self.errors = services.errors
         self._authorizer = None if services.authorizer.allows_all else services.authorizer
@@ -216,9 +144,19 @@ class Dispatcher:
             if row.durations.total_ns:
                 yield row.spec.api_key, row.durations
 
-    def dispatch(self, session: Session, frame: memoryview, start: int, end: int) -> Exchange:
+    def dispatch(
+        self,
+        session: Session,
+        frame: memoryview,
+        start: int,
+        end: int,
+        *,
+        is_for_wire: bool = False,
+    ) -> Exchange:
         """Serve the request in ``frame[start:end]``, which is borrowed until this returns, and
         while the session is busy.
+
+        `is_for_wire`: the caller does not read the reply, but waits for `on_done` and encodes it.
 
         Raises DecodeError or CloseConnection, with the reason, if the connection must be closed.
         """
@@ -245,6 +183,23 @@ class Dispatcher:
             return _refuse(session, row, version, correlation_id, frame[body:end])
         if row.flexible_request[version]:
             body = body + 1 if body < end and frame[body] == 0 else _skip_tags(frame, body, end)
+        if (
+            spec is produce.HANDLER  # and not a wrapper of it
+            and is_for_wire
+            and version in VERSIONS
+            and not self._logs_requests
+            and (self._quotas is None or not self._quotas.kinds)
+        ):
+            single = SingleBatch(session, row, version, correlation_id, None, None)
+            row.requests[version] += 1
+            try:
+                if single.serve(self._services, self._authorizer, frame, body, end):
+                    return single
+            except Exception as error:
+                single.request = decode_if_short(row.request_type, frame[:end], body, version)
+                single.complete(self.failure(single, error))
+                return single
+            row.requests[version] -= 1
         context = RequestContext(spec.api_key, version, correlation_id, session.client_id, session)
         exchange = Exchange(session, row, version, correlation_id, None, None)
         if self._logs_requests:
@@ -272,6 +227,7 @@ class Dispatcher:
             exchange.throttle_ms = self._charge(context, spec.quota, end - start, used_s)
         else:
             exchange.reply = self._handle(exchange, context)
+        exchange.is_done = exchange.has_response
         return exchange
 
     def _handle(self, exchange: Exchange, context: RequestContext) -> Reply[Response]:
@@ -290,7 +246,7 @@ class Dispatcher:
         except Exception as error:
             return self.failure(exchange, error)
 
-    def _first_request(self, key: int) -> _Row:
+    def _first_request(self, key: int) -> Row:
         handler = self._handlers.get(key)
         if handler is None:
             raise DecodeError(f"unknown API key {key}")
@@ -408,11 +364,16 @@ class Dispatcher:
         `out` is then the first part. Raises CloseConnection if the response cannot be encoded, and
         leaves `out` unchanged.
         """
-        before = len(out)
         row = exchange.row
         took_ns = perf_counter_ns() - exchange.started_ns
         row.durations.buckets[took_ns.bit_length()] += 1
         row.durations.total_ns += took_ns
+        if (body := exchange.reply).__class__ is bytes:
+            if row.flexible_response[exchange.version]:
+                body = b"\0" + body
+            out += _RESPONSE_HEAD.pack(len(body) + 4, exchange.correlation_id) + body
+            return None
+        before = len(out)
         try:
             parts = self._encode(exchange, out)
             if row.has_error_code and exchange.reply.__class__ is row.response_type:
@@ -651,12 +612,12 @@ def _report_throttle(response: Any, throttle_ms: int) -> None:
         response.throttle_time_ms = max(response.throttle_time_ms, throttle_ms)
 
 
-def _row(spec: HandlerSpec) -> _Row:
+def _row(spec: HandlerSpec) -> Row:
     key = spec.api_key
     api = api_spec(key)
     has_error_code = hasattr(api.response_type(), "error_code")
     versions = range(spec.max_version + 1)
-    return _Row(
+    return Row(
         spec,
         api.request_type,
         api.response_type,
@@ -671,7 +632,7 @@ def _row(spec: HandlerSpec) -> _Row:
 
 
 def _refuse(
-    session: Session, row: _Row, version: int, correlation_id: int, body: memoryview
+    session: Session, row: Row, version: int, correlation_id: int, body: memoryview
 ) -> Exchange:
     spec = row.spec
     if spec.refuse is None:
@@ -680,7 +641,9 @@ def _refuse(
             f"(supported: {spec.min_version} to {spec.max_version})"
         )
     response = EncodedResponse(spec.refuse(body, version))
-    return Exchange(session, row, version, correlation_id, None, response)
+    exchange = Exchange(session, row, version, correlation_id, None, response)
+    exchange.is_done = True
+    return exchange
 
 
 def _note_client_id(session: Session, raw: bytes) -> None:

@@ -21,12 +21,13 @@ from typing import Final
 from broker.api.network.limits import POOLED_BUFFER_BYTES, BufferPool
 from broker.api.network.proxy_protocol import UNEXPECTED_HEADER, is_header
 from ottla.core.errors import DecodeError
-from ottla.record.compression import new_buffer
+from storage.buffers import SingleUseBuffer
 
 _SIZE: Final = Struct(">i")
 SIZE_BYTES: Final = 4
 TURN_BYTES: Final = 256 * 1024
-"""After receiving this many bytes, a connection lets the others run."""
+"""After receiving this many bytes, a connection lets the others run. The bytes of a large frame
+count a quarter without TLS, since they are only copied."""
 REQUEST_BYTES_MIN: Final = 8
 """Every request header starts with an API key, a version and a correlation id."""
 
@@ -63,8 +64,10 @@ class FrameBuffer:
             self.view = self._pool.take()
         return self.view[self._end : self._end + TURN_BYTES] if self._end else self.view
 
-    def received(self, count: int) -> None:
+    def received(self, count: int) -> bool:
+        """Return whether `writable()` had space for more."""
         self._end += count
+        return count < TURN_BYTES and self._end < len(self.view)
 
     def next_frame(self) -> tuple[int, int] | None:
         """Start and end of the next complete frame's content in `view`, or None if there is none.
@@ -108,7 +111,7 @@ class FrameBuffer:
     def grow(self, total: int) -> None:
         """Move the frame in progress to a buffer of `total` bytes, the result of `bytes_wanted`."""
         rest = self.view[self._start : self._end]
-        buffer = new_buffer(total)
+        buffer = memoryview(SingleUseBuffer(total))
         buffer[: len(rest)] = rest
         self._pool.give(self.view)
         self.view = buffer

@@ -34,8 +34,9 @@ from storage.setting_fields import run_time_setting, setting
 
 logger = logging.getLogger(__name__)
 
-POOLED_BUFFER_BYTES: Final = 64 * 1024
-"""The size of a pooled receive buffer. A larger frame gets a buffer of exactly its size."""
+POOLED_BUFFER_BYTES: Final = 128 * 1024
+"""The size of a pooled receive buffer. It takes five requests with Java's default batch in one
+read. A larger frame gets a buffer of exactly its size."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +81,7 @@ class NetworkLimits:
     """Waiting requests of all connections. A connection that has none may always send one."""
     unsent_bytes_max: int = 1024 * 1024
     """Responses that a peer has not received. Above this limit, the node does not read from it."""
-    pooled_buffers_max: int = 64
+    pooled_buffers_max: int = 32
     """Free receive buffers that are kept. More are in use if many connections have half a frame."""
     backlog: int = 512
     """Connections that the kernel has accepted and the node has not (listen(2))."""
@@ -172,7 +173,8 @@ class NodeAccount:
         """Remove a request that has its response, or whose response nobody needs."""
         self.requests -= 1
         self.bytes -= request_bytes
-        self._wake()
+        if self._waiting:
+            self._wake()
 
     def call_when_capacity(self, callback: Callable[[], None]) -> None:
         """Call `callback` once when there is capacity again, after the callbacks that wait
@@ -402,22 +404,20 @@ class Descriptors:
 class Mute:
     """The pause of one connection. `on_end` is called when it ends."""
 
-    __slots__ = ("_loop", "_on_end", "_timer", "_until_s")
+    __slots__ = ("_loop", "_on_end", "_timer", "_until_s", "is_on")
 
     def __init__(self, loop: asyncio.AbstractEventLoop, on_end: Callable[[], None]) -> None:
         self._loop = loop
         self._on_end = on_end
         self._until_s = 0.0  # in the loop's time
         self._timer: asyncio.TimerHandle | None = None
-
-    @property
-    def is_on(self) -> bool:
-        return self._timer is not None
+        self.is_on = False
 
     def extend(self, throttle_ms: int) -> None:
         """Pause for `throttle_ms` from now on, unless the current pause lasts longer."""
         self._until_s = max(self._until_s, self._loop.time() + throttle_ms / 1000)
-        if self._timer is None:
+        if not self.is_on:
+            self.is_on = True
             self._timer = self._loop.call_at(self._until_s, self._maybe_end)
 
     def cancel(self) -> None:
@@ -429,4 +429,5 @@ class Mute:
         if self._loop.time() < self._until_s:  # it was extended
             self._timer = self._loop.call_at(self._until_s, self._maybe_end)
         else:
+            self.is_on = False
             self._on_end()

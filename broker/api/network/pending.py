@@ -1,13 +1,9 @@
-"""Requests that wait for their response, and the tasks that run handlers' coroutines."""
+"""The results of the tasks that run handlers' coroutines."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Coroutine
 from typing import Any
-
-from broker.api.network.dispatch import Exchange
-from broker.api.network.limits import OwnerAccount
 
 
 class Failed:
@@ -25,17 +21,3 @@ async def contained(reply: Coroutine[Any, Any, Any]) -> Any:
         return await reply
     except Exception as error:
         return Failed(error)
-
-
-class Slot:
-    """A request that waits for its response, or for earlier responses."""
-
-    __slots__ = ("account", "exchange", "is_done", "is_dropped", "request_bytes", "waiting_for")
-
-    def __init__(self, exchange: Exchange, request_bytes: int, account: OwnerAccount) -> None:
-        self.account = account
-        self.exchange = exchange
-        self.request_bytes = request_bytes
-        self.is_done = False
-        self.is_dropped = False
-        self.waiting_for: asyncio.Future[Any] | None = None

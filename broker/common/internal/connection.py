@@ -37,6 +37,7 @@ from broker.common.internal.silence import SilenceWatch, set_socket_options
 from broker.common.internal.status import Headers, problem_of
 from broker.common.internal.stream import Http2Stream, StreamClosed
 from broker.common.peers import end_when_revoked
+from storage.vfs import Buffer
 
 logger = logging.getLogger(__name__)
 
@@ -178,7 +179,7 @@ class Http2Connection(asyncio.BufferedProtocol):
     def takes_more(self) -> bool:
         return self._drained is None
 
-    def write_data(self, stream_id: int, size: int, head: bytes, *rest: bytes | memoryview) -> None:
+    def write_data(self, stream_id: int, size: int, head: bytes, *rest: Buffer) -> None:
         self.send_window -= size
         transport = self._transport
         if transport is None or transport.is_closing():
@@ -258,7 +259,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._reads_into_body = False  # the last buffer may not have been used
         if stream is not None and self._filled == 0:
             body_buffer = stream.body_buffer()
-            if body_buffer is not None and len(body_buffer) >= _BUFFER_BYTES:
+            if body_buffer is not None and len(body_buffer) >= _BUFFER_BYTES // 4:
                 self._reads_into_body = True
                 return body_buffer[: self._data_left]
         return self._view[self._filled :]

@@ -16,6 +16,8 @@ from __future__ import annotations
 from struct import Struct
 from typing import Final, TypeAlias
 
+from storage.buffers import SingleUseBuffer
+
 PREFIX: Final = Struct(">BI")
 Message: TypeAlias = bytes | bytearray
 
@@ -54,7 +56,8 @@ class MessageReader:
             body = self._body
             if body is not None:
                 taken = min(len(body) - self._filled, end - position)
-                body[self._filled : self._filled + taken] = data[position : position + taken]
+                # A slice of the bytearray itself would copy the data twice.
+                memoryview(body)[self._filled :][:taken] = data[position : position + taken]
                 position += taken
                 message = self.advance(taken)
                 if message is not None:
@@ -79,7 +82,7 @@ class MessageReader:
                 messages.append(bytes(data[position : position + length]))
                 position += length
             else:
-                self._body = bytearray(length)
+                self._body = SingleUseBuffer(length)
                 self._filled = 0
         return messages
 

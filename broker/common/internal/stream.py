@@ -8,8 +8,9 @@ from collections.abc import Callable, Sequence
 from typing import Final, NoReturn, Protocol
 
 from broker.common.internal.messages import PREFIX, FlowControlError, Message, MessageReader
+from storage.vfs import Buffer
 
-_PART_BYTES_MIN: Final = 16 * 1024
+_PART_BYTES_MIN: Final = 4 * 1024
 """Parts that are smaller on average are joined. With TLS, each part is at least one record."""
 
 
@@ -26,7 +27,7 @@ class Carrier(Protocol):
 
     @property
     def takes_more(self) -> bool: ...
-    def write_data(self, stream_id: int, size: int, head: bytes, *rest: bytes | memoryview) -> None:
+    def write_data(self, stream_id: int, size: int, head: bytes, *rest: Buffer) -> None:
         """Send a DATA frame of `size` bytes. `head` is copied, and `rest` is not."""
         ...
 
@@ -121,7 +122,7 @@ class Http2Stream:
         finally:
             self._receive = None
 
-    async def write(self, *parts: bytes) -> None:
+    async def write(self, *parts: Buffer) -> None:
         """Send one message, which consists of `parts`, and wait until the connection accepts more.
 
         StreamClosed after the end.
@@ -134,7 +135,7 @@ class Http2Stream:
         elif not self._carrier.takes_more:
             await self._carrier.drained()
 
-    def try_write(self, parts: Sequence[bytes]) -> bool:
+    def try_write(self, parts: Sequence[Buffer]) -> bool:
         """Send one message, unless the call has ended or the message has to wait; whether it
         was sent."""
         carrier = self._carrier

@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from broker.api.handlers.spec import CloseConnection
-from broker.api.network.dispatch import Exchange
+from broker.api.network.exchange import Exchange
 from broker.api.network.listener import Server
 from broker.api.network.pending import Failed
 from broker.api.network.transfer import Part

@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
+import pytest
+
 from broker.replication import frames
 from broker.replication.frames import Subscribe
 from broker.replication.leader_session import LeaderSession
 from broker.replication.partition import Partition
-from broker.replication.send_queue import ARRIVAL_MS_MAX, GATHER_BYTES
+from broker.replication.send_queue import (
+    ARRIVAL_MS_MAX,
+    GATHER_BYTES,
+    LATE_MS,
+    QUIET_BYTES,
+    UNAWAITED_BYTES,
+)
 from tests.unit.broker.replication.replication_support import (
     TOPIC_ID,
     Host,
+    batch_of,
     fill,
     leader_session,
 )
@@ -65,14 +74,42 @@ def test_one_record_after_the_other_never_waits() -> None:
         arrive(session, partition)
 
 
-def test_much_goes_whatever_is_on_its_way() -> None:
+@pytest.mark.parametrize(("acks", "size"), [(-1, GATHER_BYTES), (1, UNAWAITED_BYTES)])
+def test_much_goes_whatever_is_on_its_way(acks, size) -> None:
     host = Host()
     partition = host.partition()
     session = following(host, partition)
     fill(partition, b"1")
     assert data_frames(session) == 1
-    fill(partition, bytes(GATHER_BYTES))
+    partition.append(batch_of(bytes(size)), acks=acks)
     assert data_frames(session) == 1
+
+
+@pytest.mark.parametrize(
+    ("size", "late_ms", "acks", "waits"),
+    [
+        (QUIET_BYTES, LATE_MS, 1, True),
+        (QUIET_BYTES, LATE_MS, -1, False),
+        (QUIET_BYTES, LATE_MS - 1, 1, False),
+        (100, LATE_MS, 1, False),
+    ],
+)
+def test_after_a_late_frame_only_bulk_data_without_a_waiting_producer_gathers(
+    size, late_ms, acks, waits
+) -> None:
+    host = Host()
+    partition = host.partition()
+    session = following(host, partition)
+    for round_trip_ms in (5, 5 + late_ms):
+        fill(partition, bytes(size))
+        assert data_frames(session) == 1
+        host.clock.advance(round_trip_ms)
+        arrive(session, partition)
+    partition.append(batch_of(b"last"), acks=acks)
+    assert (data_frames(session), session.is_gathering) == (not waits, waits)
+    host.clock.advance(ARRIVAL_MS_MAX - round_trip_ms)
+    assert data_frames(session) == waits
+    assert (session.next_message(), session.is_gathering) == (None, False)
 
 
 def test_what_one_message_cannot_take_follows_at_once() -> None:

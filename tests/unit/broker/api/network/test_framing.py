@@ -152,6 +152,6 @@ def test_release_gives_everything_back() -> None:
     reader.feed(frame(b"z" * 100)[:50])
     assert reader.buffer.release() == 0
     assert reader.pool.free_count == 1
-    reader.feed(frame(b"z" * 100_000)[:50])
-    assert reader.buffer.release() == 100_004
+    reader.feed(frame(b"z" * 200_000)[:50])
+    assert reader.buffer.release() == 200_004
     assert reader.buffer.release() == 0

@@ -1,0 +1,245 @@
+"""The short path of Produce behaves exactly as the handler, with real partitions."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import functools
+import random
+import struct
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from broker.api.handlers import produce
+from broker.api.network.connection import Connection
+from broker.api.network.dispatch import Dispatcher
+from broker.api.network.limits import POOLED_BUFFER_BYTES
+from broker.api.network.single_batch import VERSIONS, SingleBatch
+from broker.api.quotas.table import QuotaKind
+from ottla.core.errors import ErrorCode
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.produce_request import (
+    PartitionProduceData,
+    ProduceRequest,
+    TopicProduceData,
+)
+from ottla.protocol.messages.produce_response import ProduceResponse
+from tests.support.disk import hold_writes, write
+from tests.support.turns.measuring import frame_of
+from tests.unit.broker.api.handlers.conftest import World
+from tests.unit.broker.api.network.test_connection import FakeQuotas, Fixture
+from tests.unit.broker.replication.replication_support import Host, batch_of, lead
+
+TOPIC_ID = b"t".ljust(16, b".")
+
+
+def on_a_loop(test):
+    @functools.wraps(test)
+    def run(**arguments) -> None:
+        asyncio.run(test(**arguments))
+
+    return run
+
+
+def request(version=9, *, acks=-1, value=b"v", timeout_ms=2**31 - 1, index=0) -> bytes:
+    topic = TopicProduceData("t", TOPIC_ID, [PartitionProduceData(index, batch_of(value))])
+    return frame_of(ApiKey.PRODUCE, version, ProduceRequest(None, acks, timeout_ms, [topic]))
+
+
+class Broker(Fixture):
+    """One connection to a partition whose disk writes only in `write`."""
+
+    def __init__(self, *, is_short=True, quotas=None, authorizer=None, **partition) -> None:
+        super().__init__(print)
+        world, self.disks = World(), Host()
+        world.add_topic("t")
+        self.partition = self.disks.partition(**{"replicas": (1,), **partition})
+        self.partition.topic, self.partition.topic_id = "t", TOPIC_ID
+        world.partitions["t", 0] = world.partitions[TOPIC_ID, 0] = self.partition
+        self.log, self.services = hold_writes(self.partition.usable_log), world.services
+        self.services.authorizer = authorizer or self.services.authorizer
+        spec = produce.HANDLER if is_short else replace(produce.HANDLER)
+        self.host.dispatcher = Dispatcher([spec], self.services, quotas)
+        self.connection = Connection(self.host, "CLIENTS", "c-1")
+        self.connect()
+
+    async def write(self) -> None:
+        write(self.log)
+        for _ in range(4):
+            await asyncio.sleep(0)
+
+    def responses(self, version=9) -> list[ProduceResponse]:
+        data, found = b"".join(self.transport.written), []
+        while data:
+            end = 4 + int.from_bytes(data[:4])
+            found.append(ProduceResponse.decode(data[:end], version, 8 + (version >= 9)))
+            data = data[end:]
+        return found
+
+    def codes(self, version=9) -> list[int]:
+        return [r.responses[0].partition_responses[0].error_code for r in self.responses(version)]
+
+    def stored(self) -> bytes:
+        return self.log.active_segment.file.pread(self.log.size_bytes, 0)
+
+    def outcome(self):
+        return (
+            b"".join(self.transport.written),
+            self.transport.is_closing(),
+            self.stored(),
+            [*self.host.dispatcher.requests()],
+            self.services.errors.counts,
+        )
+
+    def waits(self) -> tuple[int, int, int]:
+        return (
+            len(self.partition._commits),
+            len(self.services.deadlines),
+            self.host.account.requests,
+        )
+
+
+async def compare(*frames: bytes, meanwhile=None, **options) -> Broker:
+    both = Broker(**options), Broker(is_short=False, **options)
+    for broker in both:
+        broker.feed(b"".join(frames))
+        if meanwhile is not None:
+            meanwhile(broker)
+        await broker.write()
+    assert both[0].outcome() == both[1].outcome()
+    return both[0]
+
+
+@pytest.mark.parametrize("acks", [-1, 1])
+@pytest.mark.parametrize("version", VERSIONS)
+@on_a_loop
+async def test_each_version_gets_the_handlers_bytes_after_the_write(version, acks) -> None:
+    kinds = []
+
+    def look(broker: Broker) -> None:
+        assert broker.transport.written == []
+        kinds.append({type(slot) is SingleBatch for slot in broker.connection._slots})
+
+    sizes = (1, 57, 58, 59, 16_311, 16_312, 16_313, 200_000)  # around the lengths of a varint
+    frames = [request(version, acks=acks, value=bytes(size)) for size in sizes]
+    configs = {"message.timestamp.type": "LogAppendTime"}
+    broker = await compare(*frames, meanwhile=look, configs=configs)
+    assert kinds == [{True}, {False}]
+    assert (broker.codes(version), broker.waits()) == ([0] * len(sizes), (0, 0, 0))
+
+
+@pytest.mark.parametrize("version", [7, 8, 10, 13])
+@pytest.mark.parametrize(
+    ("code", "options"),
+    [
+        ("NOT_LEADER_OR_FOLLOWER", {"leader_id": 2, "replicas": (1, 2)}),
+        ("NOT_ENOUGH_REPLICAS", {"replicas": (1, 2), "isr": (1,), "min_insync": 2}),
+        ("INVALID_TOPIC_EXCEPTION", {"internal": True}),
+        ("MESSAGE_TOO_LARGE", {"configs": {"max.message.bytes": "62"}}),
+        ("INVALID_RECORD", {"configs": {"cleanup.policy": "compact"}}),
+        ("NOT_LEADER_OR_FOLLOWER", {"meanwhile": lambda one: lead(one.partition, 1, 1)}),
+        (
+            "KAFKA_STORAGE_ERROR",
+            {"meanwhile": lambda one: one.disks.vfs.fail("write", errno.ENOSPC)},
+        ),
+    ],
+)
+@on_a_loop
+async def test_errors_are_those_of_the_handler(version, code, options) -> None:
+    broker = await compare(request(version), **options)
+    assert (broker.codes(version), broker.waits()) == ([ErrorCode[code]], (0, 0, 0))
+    await compare(request(version, acks=0), **options)
+
+
+@pytest.mark.parametrize("version", [7, 9, 13])
+@on_a_loop
+async def test_damaged_requests_are_treated_as_by_the_handler(version) -> None:
+    rng, whole = random.Random(version), request(version)
+    for position in range(14, len(whole)):
+        changed = bytearray(whole)
+        changed[position] ^= rng.choice((1, 2, 0x10, 0x80))
+        if position not in range(18, 22):  # the time-out
+            await compare(changed, whole)
+        await compare(struct.pack(">i", position - 4) + whole[4:position], whole)
+
+
+@pytest.mark.parametrize("position", [14, -3, -2, -1])
+@on_a_loop
+async def test_unknown_tagged_fields_are_skipped(position) -> None:
+    whole = request()
+    body = whole[4:position] + b"\x01\x07\x03\0\0\0" + whole[position:][1:]
+    assert (await compare(struct.pack(">i", len(body)) + body)).codes() == [0]
+
+
+@on_a_loop
+async def test_refusals_do_not_overtake_a_response_that_waits() -> None:
+    frames = request(), request(value=bytes(200)), request(acks=0), request(index=1), request()
+    broker = await compare(*frames, configs={"max.message.bytes": "200"})
+    unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert broker.codes() == [0, ErrorCode.MESSAGE_TOO_LARGE, unknown, 0]
+
+
+@on_a_loop
+async def test_only_acks_all_waits_for_a_follower_and_times_out() -> None:
+    broker = Broker(replicas=(1, 2))
+    broker.feed(request(acks=1) + request(timeout_ms=1))
+    async with asyncio.timeout(30):
+        while len(broker.codes()) < 2:
+            await broker.write()
+    assert (broker.codes(), broker.waits()) == ([0, ErrorCode.REQUEST_TIMED_OUT], (0, 0, 0))
+
+
+@on_a_loop
+async def test_a_batch_that_a_full_disk_refuses_at_once_is_not_acknowledged() -> None:
+    broker = Broker()
+    broker.disks.vfs.fail("write", errno.ENOSPC)
+    broker.log.directory.writer.write_if_alone = lambda: write(broker.log)
+    broker.feed(request(acks=1))
+    assert (broker.codes(), broker.waits()) == ([ErrorCode.KAFKA_STORAGE_ERROR], (0, 0, 0))
+
+
+@on_a_loop
+async def test_a_client_that_leaves_leaves_no_wait_behind() -> None:
+    broker = Broker()
+    broker.feed(request() + request(acks=1))
+    assert broker.waits()[0] == 2
+    broker.connection.connection_lost(None)
+    assert broker.waits() == (0, 0, 0)
+    await broker.write()
+    assert (broker.log.written_end_offset, broker.transport.written) == (2, [])
+
+
+@pytest.mark.parametrize("version", [9, 13])
+@on_a_loop
+async def test_a_right_that_is_revoked_ends_with_the_next_request(version) -> None:
+    rights = {("WRITE", "TOPIC", "t")}
+
+    def allows(_, operation, resource, name) -> bool:
+        return (operation.name, resource.name, name) in rights
+
+    broker = Broker(authorizer=SimpleNamespace(allows_all=False, allows=allows))
+    broker.feed(request(version))
+    rights.clear()
+    broker.feed(request(version))
+    await broker.write()
+    assert broker.codes(version) == [0, ErrorCode.TOPIC_AUTHORIZATION_FAILED]
+    assert broker.log.log_end_offset == 1
+
+
+@on_a_loop
+async def test_a_quota_applies() -> None:
+    broker = await compare(request(), quotas=FakeQuotas(QuotaKind.PRODUCE, 70))
+    assert broker.responses()[0].throttle_time_ms == 70
+
+
+@pytest.mark.parametrize("size", [10, POOLED_BUFFER_BYTES - 200, 2 * POOLED_BUFFER_BYTES])
+@on_a_loop
+async def test_later_requests_do_not_change_a_batch_that_waits_for_the_disk(size) -> None:
+    broker, values = Broker(), [bytes([number]) * size for number in range(3)]
+    for value in values:
+        broker.feed(request(value=value))
+    await broker.write()
+    batches = (batch_of(value, base_offset=n, leader_epoch=0) for n, value in enumerate(values))
+    assert broker.stored() == b"".join(batches)
