@@ -15,6 +15,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 from ottla.record.build import build_batch
@@ -30,9 +31,13 @@ LOADS = (
     (15, 1, 3, 3),
     (15, 1, 1, 3),
     (990, 1, 1, 3),
+    (15, -1, 3, 3, 8),
+    (15, 1, 3, 3, 8),
 )
-"""Records of 1 KB in a request, acks, replicas, connections."""
+"""Records of 1 KB in a batch, acks, replicas, connections, and batches in a request if not one."""
 TURN_SECONDS = 0.5
+SUSTAINED_SECONDS = 15
+"""The release leaves a short turn in the page cache, and pays for the disk only later."""
 _SETTLE_SECONDS = 7
 _CLUSTER = f"""
 import json, sys
@@ -40,9 +45,9 @@ from ottla.client import Admin
 from ottla.testing import Cluster
 with Cluster(3) as cluster, Admin(cluster.bootstrap) as admin:
     leaders = {{}}
-    for topic in ("1", "3"):
-        admin.create_topic(topic, {PARTITIONS}, int(topic))
-        leaders[topic] = [cluster.address(cluster.leader(topic, n)) for n in range({PARTITIONS})]
+    for topic, count in (("1", {PARTITIONS}), ("3", {PARTITIONS}), ("3-wide", {8 * PARTITIONS})):
+        admin.create_topic(topic, count, int(topic[0]))
+        leaders[topic] = [cluster.address(cluster.leader(topic, n)) for n in range(count)]
     print(json.dumps(leaders), flush=True)
     sys.stdin.read()
 """
@@ -50,7 +55,7 @@ with Cluster(3) as cluster, Admin(cluster.bootstrap) as admin:
 
 @contextlib.contextmanager
 def cluster(python: Path) -> Iterator[dict[str, list[str]]]:
-    """The leaders of two topics, whose names are their numbers of replicas.
+    """The leaders of the topics, whose names begin with their numbers of replicas.
 
     Nodes run the server that is installed for `python`. PYTHONPATH would not select another one.
     """
@@ -60,34 +65,38 @@ def cluster(python: Path) -> Iterator[dict[str, list[str]]]:
         yield json.loads(process.stdout.readline())
 
 
-def connect(leaders, records: int, acks: int, replicas: int, count: int) -> list[Connection]:
+def connect(
+    leaders, records: int, acks: int, replicas: int, count: int, batches: int = 1
+) -> list[Connection]:
     batch = bytes(build_batch([(None, os.urandom(1000), (), 1_700_000_000_000)] * records))
-    topic, connections = str(replicas), []
+    topic, connections = f"{replicas}{'-wide' * (batches > 1)}", []
     for number in range(count):
-        host, _, port = leaders[topic][number % PARTITIONS].partition(":")
-        request = bytes(produce_request(topic, number % PARTITIONS, acks, batch))
+        leader = leaders[topic][number % PARTITIONS]
+        host, _, port = leader.partition(":")
+        led = [index for index, one in enumerate(leaders[topic]) if one == leader]
+        request = bytes(produce_request(topic, led[:batches], acks, batch))
         connections.append(connection := Connection((host, int(port)), request))
         connection.socket.sendall(request)
         read_response(connection.socket)  # `drive` would count an error as a response
     return connections
 
 
-def requests_per_second(connections: list[Connection]) -> float:
+def requests_per_second(connections: list[Connection], seconds: float = TURN_SECONDS) -> float:
     began = time.monotonic()
-    rate = len(drive(connections, TURN_SECONDS)) / (time.monotonic() - began)
+    rate = len(drive(connections, seconds)) / (time.monotonic() - began)
     time.sleep(0.2)  # followers catch up
     return rate
 
 
-def lone_ms(connections: list[Connection]) -> float:
-    """The median of requests that follow each other at 5 ms."""
+def lone_ms(connections: list[Connection], percentile: int = 50) -> float:
+    """A percentile of requests that follow each other at 5 ms."""
     (connection,), taken = connections, []
-    for _ in range(100):
+    for _ in range(100 if percentile == 50 else 300):
         connection.send()
         read_response(connection.socket)
         taken.append(time.monotonic() - connection.sent_at.popleft())
         time.sleep(max(0.0, 0.005 - taken[-1]))
-    return 1000 * statistics.median(taken)
+    return 1000 * statistics.quantiles(taken, n=100, method="inclusive")[percentile - 1]
 
 
 def compare(name: str, clusters, load, measure, pairs: int) -> None:
@@ -99,7 +108,28 @@ def compare(name: str, clusters, load, measure, pairs: int) -> None:
     for connections, _ in sides:
         for connection in connections:
             connection.socket.close()
-    old, new = (values[1:] for _, values in sides)
+    report(name, *(values[1:] for _, values in sides))
+
+
+def compare_sustained(pythons, load, pairs: int) -> None:
+    """Each turn has a cluster of its own, since it writes gigabytes."""
+    sides = [(python, []) for python in pythons]
+    for number in range(pairs):
+        for python, values in sides[:: 1 if number % 2 else -1]:
+            with cluster(python) as leaders:
+                connections = connect(leaders, *load)
+                os.sync()
+                values.append(requests_per_second(connections, SUSTAINED_SECONDS))
+    report(f"{name_of(*load)} for {SUSTAINED_SECONDS} s", *(values for _, values in sides))
+
+
+def name_of(records: int, acks: int, replicas: int, count: int, batches: int = 1) -> str:
+    size = f"{batches} batches of " * (batches > 1) + f"{records} KB"
+    shown = "all" if acks < 0 else acks
+    return f"{size}, acks={shown}, RF {replicas}, {count} connections: requests/s"
+
+
+def report(name: str, old: list[float], new: list[float]) -> None:
     low, median, high = statistics.quantiles([b / a for a, b in zip(old, new, strict=True)])
     figures = " | ".join(f"{float(f'{statistics.median(one):.3g}'):,g}" for one in (old, new))
     print(f"| {name} | {figures} | {median:.2f} ({low:.2f} to {high:.2f}) |", flush=True)
@@ -115,11 +145,14 @@ def main() -> None:
         time.sleep(_SETTLE_SECONDS)  # a new node still imports its rare handlers
         print("| load | the release | this version | ratio (quartiles) |\n|---|---|---|---|")
         compare("a lone request, acks=all: ms", (old, new), (1, -1, 3, 1), lone_ms, options.pairs)
+        p99 = partial(lone_ms, percentile=99)
+        compare(
+            "a lone request, acks=all: p99 in ms", (old, new), (1, -1, 3, 1), p99, options.pairs
+        )
         for load in LOADS:
-            records, acks, replicas, count = load
-            name = f"{records} KB, acks={'all' if acks < 0 else acks}, RF {replicas}"
-            name += f", {count} connections: requests/s"
-            compare(name, (old, new), load, requests_per_second, options.pairs)
+            compare(name_of(*load), (old, new), load, requests_per_second, options.pairs)
+    for load in (one for one in LOADS if one[0] == 990):
+        compare_sustained((other, Path(sys.executable)), load, max(3, options.pairs // 5))
 
 
 if __name__ == "__main__":

@@ -17,14 +17,15 @@ from ottla.protocol.messages.produce_response import ProduceResponse
 PRODUCE_VERSION = 9
 
 
-def produce_request(topic: str, partition: int, acks: int, batch: bytes) -> bytearray:
+def produce_request(topic: str, partition: int | list[int], acks: int, batch: bytes) -> bytearray:
+    indexes = [partition] if isinstance(partition, int) else partition
     message = ProduceRequest(
         acks=acks,
         timeout_ms=30_000,
         topic_data=[
             TopicProduceData(
                 name=topic,
-                partition_data=[PartitionProduceData(index=partition, records=batch)],
+                partition_data=[PartitionProduceData(index, batch) for index in indexes],
             )
         ],
     )
