@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final, TypeAlias
 
-from ottla.core.operating_system import start_write_back
+from ottla.core.operating_system import write_back
 from storage.errors import DISK_FULL, is_shortage
 from storage.vfs import Buffer, VfsFile, write_all
 
@@ -31,7 +31,8 @@ JOINED_BYTES_MAX: Final = 128 * 1024
 BRIEF_BYTES_MAX: Final = 256 * 1024
 WRITE_BACK_BYTES: Final = 8 * 1024 * 1024
 """After so many bytes the kernel is asked to write them. Otherwise it collects gigabytes, and the
-sync of a sealed segment holds up every write to the file system."""
+sync of a sealed segment holds up every write to the file system. Only so many are on their way:
+reads and syncs would queue behind more, and so would appends while ext4 reads its bitmaps."""
 
 
 class QueuedFile:
@@ -45,6 +46,8 @@ class QueuedFile:
         "_create",
         "_is_cut",
         "_queue",
+        "_write_back_error",
+        "_write_back_lock",
         "_written_back",
         "file",
         "path",
@@ -68,6 +71,8 @@ class QueuedFile:
         """(position, bytes) of what follows them."""
         self._queue = queue
         self._written_back = size
+        self._write_back_error: OSError | None = None
+        self._write_back_lock = threading.Lock()
         self._is_cut = False
 
     @property
@@ -109,11 +114,14 @@ class QueuedFile:
         self.written, self._is_cut = size, True
         self._queue.add(cut)
 
-    def start_write_back(self) -> None:
-        """Ask the kernel to write the new bytes to the disk. Blocks while the disk is busy."""
-        start, self._written_back = self._written_back, self.written
-        if self.written > start:
-            start_write_back(self.fileno(), start, self.written - start)
+    def write_back(self) -> None:
+        """Pass the next WRITE_BACK_BYTES to the disk if the file has them, and wait for it."""
+        if self.is_write_back_due:
+            start = self._written_back
+            self._written_back += WRITE_BACK_BYTES
+            with self._write_back_lock:
+                error = write_back(self.fileno(), start, WRITE_BACK_BYTES)
+                self._write_back_error = self._write_back_error or error
 
     @property
     def is_write_back_due(self) -> bool:
@@ -128,6 +136,10 @@ class QueuedFile:
         """Sync what is written so far."""
         if self.file is not None:
             self.file.fsync()
+        with self._write_back_lock:  # a write-back that still runs may have consumed the error
+            error, self._write_back_error = self._write_back_error, None
+        if error is not None:
+            raise error
 
     def size(self) -> int:
         return self.written + sum(len(chunk) for _, chunk in [*self.unwritten])
@@ -312,7 +324,7 @@ class WriteQueue:
             count, data = len(parts), b"".join(parts)
         if not (self.is_stopped or self._is_skipping):
             try:
-                write_all(queued.created(), data)
+                write_all(queued.file or queued.created(), data)
             except OSError as error:
                 if not self._write_failed(queued, error):
                     return 0

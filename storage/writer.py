@@ -331,7 +331,7 @@ class DirectoryWriter:
         self._small = _Rounds(threads[0], clock, small, self._small_finished, crashed, GATHER_TURNS)
         self._large = _Rounds(threads[1], clock, _append_large, self._finished, crashed)
         self._changes = _Rounds(threads[2], clock, _change, self._finished, crashed)
-        self._write_back = _Rounds(threads[3], clock, _write_back, len, crashed)
+        self._write_back = _Rounds(threads[3], clock, _write_back, self._written_back, crashed)
         self._meters, self.is_running = (self._small.meter, self._large.meter), True
         try:
             while not (await asyncio.wait([crashed], timeout=TICK_MS / 1000))[0]:
@@ -369,6 +369,11 @@ class DirectoryWriter:
         `note_written` may be called before this returns, so the append must be complete.
         """
         return self.is_running and self._small.start_if_alone()
+
+    def _written_back(self, files: Sequence[QueuedFile]) -> None:
+        for file in files:
+            if file.is_write_back_due:
+                self._write_back.add(file)
 
     def _small_finished(self, logs: Sequence[Written]) -> None:
         self._responded.set()
@@ -415,4 +420,4 @@ def _change(logs: Sequence[Written]) -> None:
 def _write_back(files: Sequence[QueuedFile]) -> None:
     for file in files:
         with contextlib.suppress(OSError):  # it is only advice; a sync reports the errors
-            file.start_write_back()
+            file.write_back()

@@ -47,6 +47,7 @@ LOCKS_FILE = Path("/proc/locks")
 _PROGRAM_SECONDS_MAX: Final = 10.0
 _PARENT_POLL_SECONDS: Final = 0.02
 _PR_SET_PDEATHSIG: Final = 1
+_SYNC_FILE_RANGE_WAIT_AFTER: Final = 4
 _SYNC_FILE_RANGE_WRITE: Final = 2
 _DIRECT_BYTES: Final = 4_096
 _DESCRIPTOR_LIMITS: Final = (1 << 20, 245_760, 122_880, 61_440, 49_152, 24_576, 10_240, 4_096)
@@ -210,20 +211,30 @@ def prefer_huge_pages(memory: mmap.mmap) -> None:
             cast(Any, memory).madvise(advice)
 
 
-def start_write_back(descriptor: int, position: int, size: int) -> None:
-    """Let the kernel begin to write these bytes of a file to the disk. This is no sync.
+def write_back(descriptor: int, position: int, size: int) -> OSError | None:
+    """Pass these bytes of a file to the disk, and wait for it. This is no sync.
+
+    Return the disk's error, which the next sync must report: on old kernels and some file systems,
+    waiting consumes it. Other errors are raised.
 
     Only Linux has the call. The kernel of macOS writes early by itself.
     """
-    if (sync_file_range := _sync_file_range()) is not None:
-        # Without the flags that wait. They would consume an error that the next sync must report.
-        sync_file_range(descriptor, position, size, _SYNC_FILE_RANGE_WRITE)
+    if (sync_file_range := _sync_file_range()) is None:
+        return None
+    if sync_file_range(descriptor, position, size, _SYNC_FILE_RANGE_WRITE):
+        return None  # this consumes no error, and a sandbox may forbid the call
+    # Linux reports an error once to each opening of a file, so another opening waits.
+    with open(f"/proc/self/fd/{descriptor}", "rb", buffering=0) as other:
+        if not sync_file_range(other.fileno(), position, size, _SYNC_FILE_RANGE_WAIT_AFTER):
+            return None
+        code = _optional_module("ctypes").get_errno()
+    return OSError(code, os.strerror(code)) if code in (errno.EIO, errno.ENOSPC) else None
 
 
 @functools.cache
 def _sync_file_range() -> Any:
     ctypes = _optional_module("ctypes")
-    found = getattr(ctypes.CDLL(None), "sync_file_range", None) if ctypes else None
+    found = getattr(ctypes.CDLL(None, use_errno=True), "sync_file_range", None) if ctypes else None
     if found is not None:
         found.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
     return found

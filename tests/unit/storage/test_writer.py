@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import threading
 
 import pytest
@@ -15,6 +16,7 @@ from storage.checkpoints import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.errors import DiskFull
 from storage.manager import LogManager
+from storage.vfs import OpenMode, OsVfs
 from tests.support.disk import SMALL, TOPIC_ID, append, batch, fill
 from tests.support.memory_vfs import MemoryVfs
 
@@ -152,15 +154,38 @@ def test_write_back_begins_long_before_a_segment_is_sealed(monkeypatch) -> None:
 
     async def story() -> None:
         async with two_directories(LogConfig()) as (_, _, log, _healthy):
-            for count in (1, 2):
-                append(log, batch(size=1000))
+            for size, count in ((1000, 1), (2000, 3)):
+                append(log, batch(size=size))
                 await until(lambda count=count: len(ranges) == count)
-            assert ranges == [(0, log.size_bytes // 2), (log.size_bytes // 2, log.size_bytes // 2)]
+            assert ranges == [(0, 1000), (1000, 1000), (2000, 1000)]
 
     monkeypatch.setattr(write_queue, "WRITE_BACK_BYTES", 1_000)
     monkeypatch.setattr(write_queue.QueuedFile, "fileno", lambda _: -1)
-    monkeypatch.setattr(write_queue, "start_write_back", lambda _, *part: ranges.append(part))
+    monkeypatch.setattr(write_queue, "write_back", lambda _, *part: ranges.append(part))
     asyncio.run(story())
+
+
+def test_a_sync_reports_the_error_that_a_write_back_has_consumed(monkeypatch, tmp_path) -> None:
+    queue = write_queue.WriteQueue(0, on_names_changed=int, fail=print)
+    path = str(tmp_path / "file")
+    file = write_queue.QueuedFile(queue, path, OsVfs().open(path, OpenMode.CREATE))
+    monkeypatch.setattr(write_queue, "WRITE_BACK_BYTES", 4096)
+    queue.append(file, 0, bytes(8192), 1)
+    queue.run()
+    file.write_back()
+    file.fsync()
+    began = threading.Event()
+
+    def fail_late(*_) -> OSError:
+        began.set()
+        threading.Event().wait(0.1)
+        return OSError(errno.EIO, "lost")
+
+    monkeypatch.setattr(write_queue, "write_back", fail_late)
+    threading.Thread(target=file.write_back).start()
+    assert began.wait(30)
+    with pytest.raises(OSError, match="lost"):
+        file.fsync()
 
 
 def test_each_job_of_a_thread_is_reported_once_whether_it_is_quick_or_waits() -> None:
