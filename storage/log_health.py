@@ -42,10 +42,9 @@ class LogHealth:
 
     def check_usable(self) -> None:
         """Raise KAFKA_STORAGE_ERROR if the log accepts no changes."""
-        directory = self._directory
-        if self.fault is None and directory.running and directory.failure is None:
+        if self.fault is None and self._directory.appendable:
             return
-        directory.check_online()
+        self._directory.check_online()
         raise ProtocolError(
             ErrorCode.KAFKA_STORAGE_ERROR,
             f"{self._name}: {self.fault or 'its directory is not marked as running'}",

@@ -324,7 +324,7 @@ class WriteQueue:
             count, data = len(parts), b"".join(parts)
         if not (self.is_stopped or self._is_skipping):
             try:
-                write_all(queued.file or queued.created(), data)
+                write_all(queued.created(), data)
             except OSError as error:
                 if not self._write_failed(queued, error):
                     return 0

@@ -395,7 +395,7 @@ class DirectoryWriter:
                 self._repeated[log] = None
             elif len(writes):
                 self.submit(log)
-        if self.unwritten_bytes <= BEHIND_BYTES:
+        if not self.is_behind:
             self._progress.set()
 
 

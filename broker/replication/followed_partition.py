@@ -119,8 +119,8 @@ class FollowedPartition:
         if machine.on_leader_state(high_watermark, log.written_end_offset):
             partition.moved()
             log = partition.usable_log  # a reader that woke up can have found the log damaged
-        if log_start_offset > log.log_start_offset < log.written_end_offset:
-            start_offset = min(log_start_offset, log.written_end_offset)
+        start_offset = min(log_start_offset, log.written_end_offset)
+        if start_offset > log.log_start_offset:
             logger.info(
                 "%s-%d: deleting offsets %d to %d: the leader has deleted them",
                 partition.topic,

@@ -219,9 +219,7 @@ class Replica:
     def counted_end(self) -> int:
         """The log end that may be acknowledged (rule 9)."""
         log = self.usable_log
-        return (
-            log.recovery_point if log.config.flush_messages == 1 else log.writes.written_end_offset
-        )
+        return log.recovery_point if self.durable else log.written_end_offset
 
     # ---- who leads
 
@@ -453,8 +451,7 @@ class Replica:
         """The high watermark moved: save it, and notify followers and readers."""
         self.host.high_watermark_moved(self)
         self.feed.state_changed()
-        if self._fetch_waiters:
-            self._wake_fetchers()
+        self._wake_fetchers()
 
     def _become_leader(self, effect: BecameLeader) -> None:
         self.feed.cancel_all(ErrorCode.FENCED_LEADER_EPOCH)
