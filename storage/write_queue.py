@@ -14,6 +14,7 @@ leaves what it would leave if each step had run at once, at an earlier moment.
 
 from __future__ import annotations
 
+import contextlib
 import io
 import threading
 from collections import deque
@@ -70,7 +71,8 @@ class QueuedFile:
         self.unwritten: deque[tuple[int, Buffer]] = deque()
         """(position, bytes) of what follows them."""
         self._queue = queue
-        self._written_back = size
+        self._written_back = size - size % WRITE_BACK_BYTES
+        """Aligned, because an append may have to wait while its page is on the way to the disk."""
         self._write_back_error: OSError | None = None
         self._write_back_lock = threading.Lock()
         self._is_cut = False
@@ -116,16 +118,19 @@ class QueuedFile:
 
     def write_back(self) -> None:
         """Pass the next WRITE_BACK_BYTES to the disk if the file has them, and wait for it."""
-        if self.is_write_back_due:
-            start = self._written_back
-            self._written_back += WRITE_BACK_BYTES
-            with self._write_back_lock:
+        # This is only advice. A sync reports the disk's errors.
+        with self._write_back_lock, contextlib.suppress(OSError):
+            if self.write_backs_due:
+                start = self._written_back
+                self._written_back += WRITE_BACK_BYTES
                 error = write_back(self.fileno(), start, WRITE_BACK_BYTES)
                 self._write_back_error = self._write_back_error or error
 
     @property
-    def is_write_back_due(self) -> bool:
-        return self.written - self._written_back >= WRITE_BACK_BYTES
+    def write_backs_due(self) -> int:
+        """How many calls of `write_back` have something to do."""
+        due = (self.written - self._written_back) // WRITE_BACK_BYTES
+        return due if due > 0 else 0
 
     def fileno(self) -> int:
         if self.file is None:
@@ -133,7 +138,9 @@ class QueuedFile:
         return self.file.fileno()
 
     def fsync(self) -> None:
-        """Sync what is written so far."""
+        """Sync what is written so far. A backlog reaches the disk in parts."""
+        for _ in range(1, self.write_backs_due):
+            self.write_back()
         if self.file is not None:
             self.file.fsync()
         with self._write_back_lock:  # a write-back that still runs may have consumed the error

@@ -54,6 +54,9 @@ BEHIND_BYTES: Final = 16 * 1024 * 1024
 BEHIND_WAIT_MS_MAX: Final = 3_000
 UNWRITTEN_BYTES_MAX: Final = 128 * 1024 * 1024
 """With more, appends are refused."""
+BURST_PAUSE_MS: Final = 100
+BURST_WRITE_BACKS_MAX: Final = 32
+"""256 MiB."""
 TICK_MS: Final = 1_000
 """How often an idle disk is tried, and how often a step is repeated that met a shortage."""
 
@@ -262,6 +265,48 @@ class _Rounds(Generic[T]):
             self._loop.call_soon(self._start_waiting)
 
 
+class _WriteBack:
+    """Decides when written bytes go from the page cache to the disk.
+
+    That is at once, except during a *burst*: large appends wait for each other, and write-back
+    would slow them by a sixth. It then takes only what exceeds BURST_WRITE_BACKS_MAX, and the rest
+    when no append has waited for BURST_PAUSE_MS.
+    """
+
+    def __init__(self, worker: Worker, clock: Clock, crashed: asyncio.Future[None]) -> None:
+        self._rounds = _Rounds(worker, clock, _write_back, self._finished, crashed)
+        self._clock = clock
+        self._files: dict[QueuedFile, None] = {}
+        self._burst_ends_ms = clock.now_ms()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def note_burst(self) -> None:
+        self._burst_ends_ms = self._clock.now_ms() + BURST_PAUSE_MS
+
+    def add(self, file: QueuedFile) -> None:
+        if file not in self._files:
+            self._files[file] = None
+            if self._timer is None and not self._rounds.is_busy:
+                self._decide()
+
+    def _finished(self, files: Sequence[QueuedFile]) -> None:
+        for file in files:  # the others come first
+            self._files[file] = self._files.pop(file, None)
+        self._decide()
+
+    def _decide(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        self._files = {file: None for file in self._files if file.write_backs_due}
+        due = sum(file.write_backs_due for file in self._files)
+        left_ms = self._burst_ends_ms - self._clock.now_ms()
+        if left_ms > 0 and 0 < due <= BURST_WRITE_BACKS_MAX:
+            self._timer = asyncio.get_running_loop().call_later(left_ms / 1000, self._decide)
+        elif due:
+            self._rounds.add(next(iter(self._files)))
+
+
 class DirectoryWriter:
     """Runs the write queues of a directory's logs. Only the event loop may call its methods."""
 
@@ -279,7 +324,7 @@ class DirectoryWriter:
         self._small: _Rounds[Written]
         self._large: _Rounds[Written]
         self._changes: _Rounds[Written]
-        self._write_back: _Rounds[QueuedFile]
+        self._write_back: _WriteBack
 
     @property
     def is_behind(self) -> bool:
@@ -329,9 +374,9 @@ class DirectoryWriter:
         threads = [*map(workers, (SMALL, "log-large", "log-changes", "log-write-back"))]
         small = partial(_append_small, probe)
         self._small = _Rounds(threads[0], clock, small, self._small_finished, crashed, GATHER_TURNS)
-        self._large = _Rounds(threads[1], clock, _append_large, self._finished, crashed)
+        self._large = _Rounds(threads[1], clock, _append_large, self._large_finished, crashed)
         self._changes = _Rounds(threads[2], clock, _change, self._finished, crashed)
-        self._write_back = _Rounds(threads[3], clock, _write_back, self._written_back, crashed)
+        self._write_back = _WriteBack(threads[3], clock, crashed)
         self._meters, self.is_running = (self._small.meter, self._large.meter), True
         try:
             while not (await asyncio.wait([crashed], timeout=TICK_MS / 1000))[0]:
@@ -370,10 +415,10 @@ class DirectoryWriter:
         """
         return self.is_running and self._small.start_if_alone()
 
-    def _written_back(self, files: Sequence[QueuedFile]) -> None:
-        for file in files:
-            if file.is_write_back_due:
-                self._write_back.add(file)
+    def _large_finished(self, logs: Sequence[Written]) -> None:
+        if self._large.waiting:
+            self._write_back.note_burst()
+        self._finished(logs)
 
     def _small_finished(self, logs: Sequence[Written]) -> None:
         self._responded.set()
@@ -389,7 +434,7 @@ class DirectoryWriter:
             log.note_written()
             if (file := writes.last_file) is not None:
                 writes.last_file = None  # it would keep the file open
-                if file.is_write_back_due:
+                if file.write_backs_due:
                     self._write_back.add(file)
             if writes.shortage is not None:
                 self._repeated[log] = None
@@ -419,5 +464,4 @@ def _change(logs: Sequence[Written]) -> None:
 
 def _write_back(files: Sequence[QueuedFile]) -> None:
     for file in files:
-        with contextlib.suppress(OSError):  # it is only advice; a sync reports the errors
-            file.write_back()
+        file.write_back()

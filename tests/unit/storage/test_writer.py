@@ -42,13 +42,13 @@ class Hanging(MemoryVfs):
 
 
 @contextlib.asynccontextmanager
-async def two_directories(config: LogConfig = SMALL):
+async def two_directories(config: LogConfig = SMALL, clock=None):
     vfs = Hanging()
     manager = LogManager.open(
         ["/a", "/b"],
         cluster_id="c",
         node_id=1,
-        clock=SystemClock(),
+        clock=clock or SystemClock(),
         vfs=vfs,
         checkpoints=Checkpoints(MemoryStore()),
     )
@@ -163,6 +163,68 @@ def test_write_back_begins_long_before_a_segment_is_sealed(monkeypatch) -> None:
     monkeypatch.setattr(write_queue.QueuedFile, "fileno", lambda _: -1)
     monkeypatch.setattr(write_queue, "write_back", lambda _, *part: ranges.append(part))
     asyncio.run(story())
+
+
+@pytest.fixture
+def written_back(monkeypatch) -> list[tuple[str, int]]:
+    """(path, position) of each write-back, which has 100,000 bytes."""
+    calls = []
+    monkeypatch.setattr(write_queue, "WRITE_BACK_BYTES", 100_000)
+    monkeypatch.setattr(write_queue.QueuedFile, "fileno", lambda file: file.path)
+    monkeypatch.setattr(write_queue, "write_back", lambda *call: calls.append(call[:2]))
+    return calls
+
+
+def test_write_back_leaves_a_limited_part_of_a_burst_until_it_ends(monkeypatch, written_back):
+    clock = ManualClock()
+
+    async def settled(count: int) -> None:
+        await until(lambda: len(written_back) >= count)
+        await asyncio.sleep(0.05)
+        assert [position for _, position in written_back] == [*range(0, count * 100_000, 100_000)]
+
+    async def story() -> None:
+        async with two_directories(LogConfig(), clock) as (vfs, _, log, _healthy):
+            append(log, batch(size=300_000))  # a large batch alone is no burst
+            await settled(3)
+            vfs.thawed.clear()
+            append(log, batch(size=300_000))
+            await asyncio.sleep(0.01)
+            append(log, batch(size=300_000))
+            vfs.thawed.set()
+            await until(lambda: log.written_end_offset == 3)
+            await settled(3)
+            append(log, batch(size=400_000))
+            await settled(13 - 8)
+            clock.advance(writer.BURST_PAUSE_MS)
+            await settled(13)
+
+    monkeypatch.setattr(writer, "BURST_WRITE_BACKS_MAX", 8)
+    monkeypatch.setattr(writer, "BURST_PAUSE_MS", 5)
+    asyncio.run(story())
+
+
+def test_files_take_turns_at_write_back(written_back) -> None:
+    async def story() -> None:
+        async with two_directories(LogConfig()) as (_, manager, first, _healthy):
+            manager.prefer("t", 2, first.directory)
+            second = await asyncio.to_thread(manager.open_log, "t", 2, TOPIC_ID, LogConfig())
+            for log in (first, second):
+                append(log, batch(size=300_000))
+            await until(lambda: len(written_back) == 6)
+            assert written_back == sorted(written_back, key=lambda call: call[1])
+
+    asyncio.run(story())
+
+
+def test_a_sync_passes_a_backlog_to_the_disk_in_aligned_parts(written_back, tmp_path) -> None:
+    queue = write_queue.WriteQueue(0, on_names_changed=int, fail=print)
+    opened = OsVfs().open(str(tmp_path / "file"), OpenMode.CREATE)
+    file = write_queue.QueuedFile(queue, "file", opened, opened.write(bytes(123_456)))
+    queue.append(file, 123_456, bytes(400_000), 1)
+    queue.run()
+    file.fsync()
+    assert [position for _, position in written_back] == [100_000, 200_000, 300_000]
 
 
 def test_a_sync_reports_the_error_that_a_write_back_has_consumed(monkeypatch, tmp_path) -> None:
