@@ -36,7 +36,12 @@ from broker.api.handlers.spec import CloseConnection
 from broker.api.network.client_log import ClientLog
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.exchange import Exchange
-from broker.api.network.framing import REQUEST_BYTES_MIN, TURN_BYTES, FrameBuffer
+from broker.api.network.framing import (
+    PLAIN_READ_BYTES_MAX,
+    REQUEST_BYTES_MIN,
+    TURN_BYTES,
+    FrameBuffer,
+)
 from broker.api.network.limits import BufferPool, Mute, NetworkLimits, NodeAccount, OwnerAccount
 from broker.api.network.transfer import Outbox
 from broker.api.security.principal_rules import PrincipalRules
@@ -170,6 +175,8 @@ class Connection(asyncio.BufferedProtocol):
         transport = cast(asyncio.Transport, transport)  # uvloop's has only the methods
         self._transport = transport
         self._session.uses_tls = transport.get_extra_info("sslcontext") is not None
+        if not self._session.uses_tls:
+            self._frames.read_bytes_max = PLAIN_READ_BYTES_MAX
         if self._peer is not None:
             self._session.host, self._session.port = self._peer.host, self._peer.port
         elif peer_name := transport.get_extra_info("peername"):
@@ -231,7 +238,7 @@ class Connection(asyncio.BufferedProtocol):
         self.quiet_since_ms = None
         is_drained = self._frames.received(nbytes)
         if self._large_bytes and not self._session.uses_tls:
-            nbytes //= 4
+            nbytes //= PLAIN_READ_BYTES_MAX // TURN_BYTES
         self._serve()
         if is_drained and not self._session.uses_tls:
             self._received_bytes = 0  # after a short read, the loop turns to the others by itself

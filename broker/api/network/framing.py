@@ -26,8 +26,9 @@ from storage.buffers import SingleUseBuffer
 _SIZE: Final = Struct(">i")
 SIZE_BYTES: Final = 4
 TURN_BYTES: Final = 256 * 1024
-"""After receiving this many bytes, a connection lets the others run. The bytes of a large frame
-count a quarter without TLS, since they are only copied."""
+"""After receiving this many bytes, a connection lets the others run."""
+PLAIN_READ_BYTES_MAX: Final = 4 * TURN_BYTES
+"""The bytes of a large frame count a quarter without TLS, since they are only copied."""
 REQUEST_BYTES_MIN: Final = 8
 """Every request header starts with an API key, a version and a correlation id."""
 
@@ -41,6 +42,7 @@ class FrameBuffer:
         "_pool",
         "_start",
         "limit_name",
+        "read_bytes_max",
         "request_bytes_max",
         "request_bytes_min",
         "view",
@@ -48,6 +50,7 @@ class FrameBuffer:
 
     def __init__(self, pool: BufferPool, request_bytes_max: int) -> None:
         self._pool = pool
+        self.read_bytes_max = TURN_BYTES
         self.request_bytes_min = REQUEST_BYTES_MIN
         self.request_bytes_max = request_bytes_max
         self.limit_name = "socket.request.max.bytes"
@@ -59,15 +62,15 @@ class FrameBuffer:
         """The buffer to which the positions of frames refer."""
 
     def writable(self) -> memoryview:
-        """Free space, at most TURN_BYTES and never none. Call `received` before the next call."""
+        """Free space, from 1 to `read_bytes_max` bytes. Call `received` before the next call."""
         if self.view is _NOTHING:
             self.view = self._pool.take()
-        return self.view[self._end : self._end + TURN_BYTES] if self._end else self.view
+        return self.view[self._end : self._end + self.read_bytes_max] if self._end else self.view
 
     def received(self, count: int) -> bool:
         """Return whether `writable()` had space for more."""
         self._end += count
-        return count < TURN_BYTES and self._end < len(self.view)
+        return count < self.read_bytes_max and self._end < len(self.view)
 
     def next_frame(self) -> tuple[int, int] | None:
         """Start and end of the next complete frame's content in `view`, or None if there is none.

@@ -397,16 +397,16 @@ def test_no_other_connection_gets_a_buffer_that_work_still_reads() -> None:
     run(test)
 
 
-@pytest.mark.parametrize(("uses_tls", "reads"), [(False, 4), (True, 1)])
-def test_a_large_request_is_received_in_several_turns(uses_tls, reads) -> None:
+@pytest.mark.parametrize(("tls", "size"), [(None, 4 * TURN_BYTES), ("context", TURN_BYTES)])
+def test_a_large_request_is_received_in_several_turns(tls, size) -> None:
     async def test() -> None:
-        f = Fixture(lambda number: HeartbeatResponse()).connect()
-        f.connection.session.uses_tls = uses_tls
-        f.feed(struct.pack(">i", 20 * TURN_BYTES))
+        f = Fixture(lambda number: HeartbeatResponse())
+        f.transport.get_extra_info = {"sslcontext": tls}.get
+        f.connect().feed(struct.pack(">i", 20 * TURN_BYTES))
         for _ in range(3):
-            for _ in range(reads):
-                assert f.transport.is_reading_
-                f.connection.buffer_updated(len(f.connection.get_buffer(-1)))
+            assert f.transport.is_reading_
+            assert len(f.connection.get_buffer(-1)) == size
+            f.connection.buffer_updated(size)
             assert not f.transport.is_reading_
             await asyncio.sleep(0)
 
