@@ -36,8 +36,8 @@ LOADS = (
 )
 """Records of 1 KB in a batch, acks, replicas, connections, and batches in a request if not one."""
 TURN_SECONDS = 0.5
-SUSTAINED_SECONDS = 15
-"""The release leaves a short turn in the page cache, and pays for the disk only later."""
+SUSTAINED_SECONDS = (3, 15)
+"""Both versions leave a short turn in the page cache. The release also leaves 3 s there."""
 _SETTLE_SECONDS = 7
 _CLUSTER = f"""
 import json, sys
@@ -85,6 +85,7 @@ def requests_per_second(connections: list[Connection], seconds: float = TURN_SEC
     began = time.monotonic()
     rate = len(drive(connections, seconds)) / (time.monotonic() - began)
     time.sleep(0.2)  # followers catch up
+    os.sync()  # neither side's write-back may run in the other's turn
     return rate
 
 
@@ -111,7 +112,7 @@ def compare(name: str, clusters, load, measure, pairs: int) -> None:
     report(name, *(values[1:] for _, values in sides))
 
 
-def compare_sustained(pythons, load, pairs: int) -> None:
+def compare_sustained(pythons, load, seconds: int, pairs: int) -> None:
     """Each turn has a cluster of its own, since it writes gigabytes."""
     sides = [(python, []) for python in pythons]
     for number in range(pairs):
@@ -119,8 +120,8 @@ def compare_sustained(pythons, load, pairs: int) -> None:
             with cluster(python) as leaders:
                 connections = connect(leaders, *load)
                 os.sync()
-                values.append(requests_per_second(connections, SUSTAINED_SECONDS))
-    report(f"{name_of(*load)} for {SUSTAINED_SECONDS} s", *(values for _, values in sides))
+                values.append(requests_per_second(connections, seconds))
+    report(f"{name_of(*load)} for {seconds} s", *(values for _, values in sides))
 
 
 def name_of(records: int, acks: int, replicas: int, count: int, batches: int = 1) -> str:
@@ -152,7 +153,9 @@ def main() -> None:
         for load in LOADS:
             compare(name_of(*load), (old, new), load, requests_per_second, options.pairs)
     for load in (one for one in LOADS if one[0] == 990):
-        compare_sustained((other, Path(sys.executable)), load, max(3, options.pairs // 5))
+        for seconds in SUSTAINED_SECONDS:
+            pairs = max(3, 2 * options.pairs // seconds)
+            compare_sustained((other, Path(sys.executable)), load, seconds, pairs)
 
 
 if __name__ == "__main__":
