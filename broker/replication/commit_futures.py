@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from broker.common.direct_future import DirectFuture
 from broker.replication.partition_machine import PartitionMachine
 from ottla.core.errors import ErrorCode, ProtocolError
-
-OnDone: TypeAlias = Callable[[asyncio.Future[None]], object]
 
 
 class Waiter(Protocol):
@@ -34,17 +32,6 @@ class _Wait(DirectFuture[None]):
         return super().cancel(msg)
 
 
-def call_when_done(future: asyncio.Future[None], on_done: OnDone) -> None:
-    """Like `add_done_callback`, but a future of this module calls in the turn in which it ends.
-
-    That is in the middle of the replica's effects, so `on_done` must not use the replica or raise.
-    """
-    if isinstance(future, _Wait) and not future.done():
-        future.on_done = on_done
-    else:
-        future.add_done_callback(on_done)
-
-
 class CommitFutures:
     """One future for every waiter of the machine; a cancelled one is taken out of it."""
 
@@ -61,10 +48,6 @@ class CommitFutures:
     def wait(self, next_offset: int, leader_epoch: int) -> asyncio.Future[None]:
         """Done or failed already, or when `release` or `fail` name its waiter."""
         return self._future(self._machine.wait, next_offset, leader_epoch)
-
-    def wait_written(self, next_offset: int, leader_epoch: int) -> asyncio.Future[None]:
-        """The same for the end of what this broker has written."""
-        return self._future(self._machine.wait_written, next_offset, leader_epoch)
 
     def dropped(self) -> asyncio.Future[None]:
         """A failed future, for batches that the log has dropped already."""

@@ -83,7 +83,7 @@ class Partition(Replica):
     ) -> Appended:
         """Append one batch as leader; `batch` is patched in place and borrowed for the call.
 
-        The batch has its offsets on return, but is not written yet: see `wait_written`.
+        The batch has its offsets on return, but is not written yet: see `notify`.
 
         NOT_LEADER_OR_FOLLOWER (also when `expected_leader_epoch` has passed), NOT_ENOUGH_REPLICAS
         for acks=all, KAFKA_STORAGE_ERROR, and the log's own codes.

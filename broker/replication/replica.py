@@ -266,14 +266,8 @@ class Replica:
             return self._commits.dropped()
         return self._commits.wait(next_offset, leader_epoch)
 
-    def wait_written(self, next_offset: int, leader_epoch: int) -> asyncio.Future[None]:
-        """The same for acks=1: done once this broker has written all below `next_offset`."""
-        if self._is_dropped(next_offset, leader_epoch):
-            return self._commits.dropped()
-        return self._commits.wait_written(next_offset, leader_epoch)
-
     def notify(self, waiter: Waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
-        """`wait_written` (acks=1) or `wait_committed`, without a future.
+        """`wait_committed` without a future. With acks=1, this broker's own write is enough.
 
         Return the number for `forget`, or None if `waiter` has been called already.
         """

@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from broker.common.direct_future import DirectFuture
 from broker.common.internal.server import GrpcServer
 from broker.control.metadata_cache import MetadataCache
 from broker.node.node import INTERNAL_MESSAGE_BYTES_MAX
@@ -251,6 +252,14 @@ def batch_of(*values: bytes) -> memoryview:
     return memoryview(build_batch([(None, value, (), 1_700_000_000_000) for value in values]))
 
 
+def wait_written(partition: Partition, next_offset: int, leader_epoch: int) -> DirectFuture:
+    """What a producer with acks=1 waits for."""
+    future = DirectFuture()
+    future.on_done = None
+    partition.notify(future, 1, next_offset, leader_epoch)
+    return future
+
+
 async def produce(partition: Partition, *values: bytes, acks: int = -1) -> Appended:
     """Append one batch and, with acks=all, wait until it is committed."""
     appended = partition.append(batch_of(*values), acks=acks)
@@ -258,7 +267,7 @@ async def produce(partition: Partition, *values: bytes, acks: int = -1) -> Appen
         async with asyncio.timeout(10):
             await partition.wait_committed(appended.last_offset + 1, appended.leader_epoch)
     elif acks == 1:
-        await partition.wait_written(appended.last_offset + 1, appended.leader_epoch)
+        await wait_written(partition, appended.last_offset + 1, appended.leader_epoch)
     return appended
 
 

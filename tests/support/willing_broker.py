@@ -174,6 +174,7 @@ def _add_topics(world: World, changed: list[str]) -> bytes:
         feed=unused,
         wait_deleted=done,
         wait_committed=done,
+        notify=lambda waiter, *_: waiter.finish(None),
         machine=SimpleNamespace(low_watermark_offset=0, low_watermark_of_followers=0),
     )
     for each in world.partitions.values():

@@ -17,7 +17,7 @@ batch whose records must be read is prepared first, in slices and threads
 (storage/message_rules.py, broker/schemas/validation.py). The checks of leadership, sequence and
 transaction follow, in one step with the append. If the disk is far behind, the request first waits
 for it. The response waits until every batch is written (acks=1) or below the high watermark
-(acks=-1), but at most `timeout_ms`.
+(acks=-1), but at most `timeout_ms` (produce_acks.py).
 With acks=0 there is no response. An error then closes the connection, so that the client notices.
 
 Transactional batches may be appended later. The first batch of a transaction in a partition waits
@@ -34,13 +34,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.api.discovery.endpoints import leader_hint
+from broker.api.handlers.produce_acks import PendingAcks, write_error
 from broker.api.handlers.spec import CloseConnection, HandlerSpec, Reply, RequestContext
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.session import Session, client_text
-from broker.common.direct_future import DirectFuture
 from broker.coordinators.transactions.admission import BatchOrigin
-from broker.replication.commit_futures import call_when_done
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Buffer
@@ -60,15 +59,13 @@ from ottla.record.batch import (
     read_header,
 )
 from storage.message_rules import Prepared, needs_preparing, prepare
-from storage.pace import AT_ONCE, SLICED, Pace, TooLong, detach, drain, start, wait
-from storage.time_slicing import FREE_STEPS, paced
+from storage.pace import AT_ONCE, SLICED, Pace, TooLong, start, wait
+from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from broker.replication.interfaces import Appended
     from broker.replication.partition import Partition
 
-TIMED_OUT: Final = "the in-sync replicas did not confirm the batch in time"
 _FIRST_SERVED_VERSION: Final = 3
 _ATTRIBUTES_LOW_AT: Final = ATTRIBUTES_POSITION + 1
 
@@ -124,7 +121,7 @@ def _produce(
     transactional_id = request.transactional_id
     by_id = version >= 13
     may_wait = pace is not AT_ONCE
-    waiting: list[tuple[asyncio.Future[None], PartitionProduceResponse]] = []
+    pending = PendingAcks(services, version, acks)
     failed: list[tuple[str | bytes, PartitionProduceResponse]] = []
     topics = []
     for topic in request.topic_data:
@@ -166,23 +163,15 @@ def _produce(
                             "a transactional batch needs a transactional id",
                         )
                     origin, sequence = _origin(transactional_id, version, batch)
-                    outcome = services.admissions.append(
+                    appended = services.admissions.append(
                         partition, batch, origin, sequence, prepared
                     )
-                    if isinstance(outcome, asyncio.Future):
-                        waiting.append((_when_appended(partition, outcome, result), result))
-                        continue
-                    appended = outcome
                 else:
                     appended = partition.append(batch, acks=acks, prepared=prepared)
-                _note_appended(result, appended)
-                end, leader_epoch = appended.last_offset + 1, appended.leader_epoch
                 if pace is None and log is not None and log.directory.writer.write_if_alone():
                     partition.feed.flush()
-                if acks == -1:
-                    waiting.append((partition.wait_committed(end, leader_epoch), result))
-                elif acks and log is not None and log.written_end_offset < end:
-                    waiting.append((partition.wait_written(end, leader_epoch), result))
+                if acks:
+                    pending.add(partition, appended, result)
             except ProtocolError as error:
                 _note_refusal(services, version, topic_key, data, result, error)
                 failed.append((topic_key, result))
@@ -190,11 +179,7 @@ def _produce(
     response = ProduceResponse(topics)
     if failed:
         _report_failed(services, context.session, request, version, response, failed)
-    if acks == 0:
-        return None
-    if not waiting:
-        return response
-    return _Commit(services, response, waiting, version, request.timeout_ms).future
+    return pending.reply(response, request.timeout_ms) if acks else None
 
 
 def admit(
@@ -264,7 +249,7 @@ def _note_refusal(
     result: PartitionProduceResponse,
     error: ProtocolError,
 ) -> None:
-    _write_error(result, error.code, error.message, version)
+    write_error(result, error.code, error.message, version)
     services.errors.note(ApiKey.PRODUCE, error.code)
     if version >= 8 and isinstance(error, RecordsRefused):
         result.record_errors = [BatchIndexAndErrorMessage(*one) for one in error.record_errors]
@@ -289,90 +274,6 @@ def _report_failed(
         _add_hints(services, session.listener_name, response, failed)
 
 
-class _Commit:
-    """A response that waits until all its batches are committed, or its time-out expires."""
-
-    __slots__ = (
-        "_deadline_s",
-        "_has_failed",
-        "_left",
-        "_response",
-        "_services",
-        "_version",
-        "_waiting",
-        "future",
-    )
-
-    def __init__(
-        self,
-        services: BrokerServices,
-        response: ProduceResponse,
-        waiting: list[tuple[asyncio.Future[None], PartitionProduceResponse]],
-        version: int,
-        timeout_ms: int,
-    ) -> None:
-        loop = waiting[0][0].get_loop()  # `get_running_loop` costs a system call in Python 3.11
-        self.future: DirectFuture[ProduceResponse] = DirectFuture(loop=loop)
-        self.future.on_done = None
-        self._services = services
-        self._response = response
-        self._version = version
-        self._waiting = waiting
-        self._left = len(waiting)
-        self._has_failed = False
-        self._deadline_s = loop.time() + timeout_ms / 1000
-        if len(waiting) <= FREE_STEPS:
-            for committed, _ in waiting:
-                call_when_done(committed, self._on_committed)
-        else:
-            for committed, _ in paced(waiting):
-                committed.add_done_callback(self._on_committed)
-        services.deadlines.add(self, self._deadline_s)
-
-    def _on_committed(self, committed: asyncio.Future[None]) -> None:
-        if committed.cancelled() or committed.exception() is not None:
-            self._has_failed = True
-        self._left -= 1
-        if self._left == 0:
-            self._services.deadlines.discard(self, self._deadline_s)
-            if len(self._waiting) > FREE_STEPS:
-                detach(self._respond)
-            elif self._has_failed:
-                self._respond()
-            else:
-                self.future.finish(self._response)
-
-    def expire(self) -> None:
-        self._left = -1  # the callbacks that are still to come must not respond again
-        detach(self._respond)
-
-    def _respond(self) -> None:
-        """Write the result of each batch into the response.
-
-        The futures decide, not their callbacks. After a stall, the process may find the loss of its
-        leadership and the time-out in the same turn of the loop, before any callback has run.
-        """
-        for committed, result in drain(self._waiting):
-            if not committed.done():
-                # The partition can then forget the wait. Otherwise, a partition that cannot commit
-                # would collect them.
-                committed.cancel()
-                self._fail(result, ErrorCode.REQUEST_TIMED_OUT, TIMED_OUT)
-            elif committed.cancelled():
-                self._fail(result, ErrorCode.UNKNOWN_SERVER_ERROR, "")
-            elif (error := committed.exception()) is None:
-                continue
-            elif isinstance(error, ProtocolError):
-                self._fail(result, error.code, error.message)
-            else:
-                self._fail(result, ErrorCode.UNKNOWN_SERVER_ERROR, str(error))
-        self.future.finish(self._response)
-
-    def _fail(self, result: PartitionProduceResponse, code: ErrorCode, message: str | None) -> None:
-        self._services.errors.note(ApiKey.PRODUCE, code)
-        _write_error(result, code, message, self._version)
-
-
 def fail(
     request: ProduceRequest, version: int, code: ErrorCode, message: str | None
 ) -> ProduceResponse:
@@ -388,7 +289,7 @@ def fail(
         results = []
         for data in paced(topic.partition_data):
             result = PartitionProduceResponse(index=data.index)
-            _write_error(result, code, message, version)
+            write_error(result, code, message, version)
             results.append(result)
         topics.append(TopicProduceResponse(topic.name, topic.topic_id, results))
     return ProduceResponse(topics)
@@ -434,55 +335,6 @@ def _origin(transactional_id: str, version: int, batch: memoryview) -> tuple[Bat
         is_abortable=version >= 11,
     )
     return origin, header.base_sequence
-
-
-def _note_appended(result: PartitionProduceResponse, appended: Appended) -> None:
-    result.base_offset = appended.base_offset
-    result.log_append_time_ms = appended.log_append_time_ms
-    result.log_start_offset = appended.log_start_offset
-
-
-def _when_appended(
-    partition: Partition, outcome: asyncio.Future[Appended], result: PartitionProduceResponse
-) -> asyncio.Future[None]:
-    """A future that completes when a batch that waits for its coordinator is committed."""
-    done: asyncio.Future[None] = outcome.get_loop().create_future()
-
-    def on_appended(finished: asyncio.Future[Appended]) -> None:
-        error = None if finished.cancelled() else finished.exception()
-        if finished.cancelled() or error is not None or done.done():
-            if not done.done():
-                done.set_exception(error or ProtocolError(ErrorCode.REQUEST_TIMED_OUT))
-            return
-        appended = finished.result()
-        _note_appended(result, appended)
-        committed = partition.wait_committed(appended.last_offset + 1, appended.leader_epoch)
-        committed.add_done_callback(on_committed)
-        # When the request has timed out, the partition can forget the wait.
-        done.add_done_callback(lambda _: committed.cancel())
-
-    def on_committed(finished: asyncio.Future[None]) -> None:
-        error = None if finished.cancelled() else finished.exception()
-        if done.done():
-            return
-        if error is not None or finished.cancelled():
-            done.set_exception(error or ProtocolError(ErrorCode.REQUEST_TIMED_OUT))
-        else:
-            done.set_result(None)
-
-    outcome.add_done_callback(on_appended)
-    return done
-
-
-def _write_error(
-    result: PartitionProduceResponse, code: ErrorCode, message: str | None, version: int
-) -> None:
-    result.error_code = int(code)
-    result.base_offset = -1
-    result.log_append_time_ms = -1
-    result.log_start_offset = -1
-    if version >= 8:
-        result.error_message = message
 
 
 def _add_hints(

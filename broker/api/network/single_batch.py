@@ -1,6 +1,6 @@
 """A short path for the most frequent request: Produce with one batch, outside a transaction.
 
-It needs one object, where the codec and the handler need a dozen and two futures. The rules for the
+It needs one object, where the codec and the handler need a dozen and a future. The rules for the
 batch are the handler's (`produce.admit`). A request with any other layout, or one that would have
 to wait before its append, is left to the handler, with nothing changed.
 
@@ -21,6 +21,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers import produce
+from broker.api.handlers.produce_acks import TIMED_OUT
 from broker.api.network.exchange import Exchange
 from broker.api.security.access import Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -126,7 +127,7 @@ class SingleBatch(Exchange):
     def expire(self) -> None:
         if not self.is_done and self._waiter is not None:
             self._partition.forget(self._waiter)
-            self.fail(ProtocolError(ErrorCode.REQUEST_TIMED_OUT, produce.TIMED_OUT))
+            self.fail(ProtocolError(ErrorCode.REQUEST_TIMED_OUT, TIMED_OUT))
 
     def cancel(self) -> None:
         if not self.is_done and self._waiter is not None:

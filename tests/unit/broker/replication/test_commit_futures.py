@@ -1,11 +1,10 @@
 from __future__ import annotations
 
 import asyncio
-import weakref
 
 import pytest
 
-from broker.replication.commit_futures import CommitFutures, call_when_done
+from broker.replication.commit_futures import CommitFutures
 from broker.replication.partition_machine import PartitionMachine
 from broker.replication.progress import PartitionView
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -51,32 +50,5 @@ def test_who_gives_up_is_forgotten() -> None:
         assert len(commits) == 0
         assert len(machine._waiters) == 0
         commits.release((1,))
-
-    asyncio.run(story())
-
-
-@pytest.mark.parametrize("end", ["released", "failed", "cancelled"])
-def test_a_request_is_freed_without_the_garbage_collector(end: str) -> None:
-    ended = []
-
-    class Request:
-        def __init__(self, future) -> None:
-            self.future = future
-            call_when_done(future, self.note)
-
-        def note(self, future) -> None:
-            ended.append(future.cancelled() or future.exception())
-
-    async def story() -> None:
-        commits = CommitFutures(machine_of())
-        future = commits.wait(4, 0)
-        request = weakref.ref(Request(future))
-        if end == "released":
-            commits.release((1,))
-        elif end == "failed":
-            commits.fail((1,), ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        else:
-            future.cancel()
-        assert (len(ended), request()) == (1, None)
 
     asyncio.run(story())

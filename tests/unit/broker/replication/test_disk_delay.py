@@ -21,6 +21,7 @@ from broker.replication.progress import PartitionView
 from broker.replication.settings import ReplicationSettings
 from broker.replication.throttle import Throttle
 from ottla.core.errors import ProtocolError
+from tests.integration.replication_harness import wait_written
 from tests.support.disk import hold_writes, write
 from tests.unit.broker.replication.replication_support import (
     Host,
@@ -198,7 +199,7 @@ def test_nothing_counts_and_nothing_is_sent_before_it_is_written() -> None:
         brokers = Brokers()
         logs = {node: hold_writes(one.usable_log) for node, one in brokers.of.items()}
         brokers.leader.append(batch_of(b"one"), acks=1)
-        written, committed = brokers.leader.wait_written(1, 0), brokers.leader.wait_committed(1, 0)
+        written, committed = wait_written(brokers.leader, 1, 0), brokers.leader.wait_committed(1, 0)
         brokers.talk()
         assert (written.done(), logs[2].log_end_offset) == (False, 0)
         for node in (1, 2, 3):
@@ -219,7 +220,7 @@ def test_a_leader_whose_disk_refuses_a_batch_fails_its_waiters_and_its_coordinat
         log = hold_writes(leader.usable_log)
         fill(leader, b"refused")
         kept = leader.wait_committed(1, 0)
-        waits = [leader.wait_written(2, 0), leader.wait_committed(2, 0)]
+        waits = [wait_written(leader, 2, 0), leader.wait_committed(2, 0)]
         host.vfs.fail("write", errno.ENOSPC)
         host.leaderships.clear()
         write(log)

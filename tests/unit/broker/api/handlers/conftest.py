@@ -15,6 +15,7 @@ from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import RequestContext
 from broker.api.security.session import Session
+from broker.common.direct_future import DirectFuture
 from broker.replication.traffic import TopicTraffic
 from controller.settings import ControllerSettings
 from controller.state import ClusterState
@@ -87,7 +88,7 @@ class FakePartition:
         self.log = self.tiered_log = None
         self.error: ProtocolError | None = None
         self.waiters: list[Any] = []
-        self.commits: list[tuple[int, int, asyncio.Future[None]]] = []
+        self.commits: list[tuple[int, int, DirectFuture[None]]] = []
         self.aborted: list[AbortedTransaction] = []
         self.duplicate_at: int | None = None
         self.reads = 0
@@ -136,17 +137,27 @@ class FakePartition:
             duplicate=self.duplicate_at is not None,
         )
 
-    def wait_committed(self, next_offset: int, leader_epoch: int) -> asyncio.Future[None]:
-        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.commits.append((next_offset, leader_epoch, future))
-        return future
+    def notify(self, waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
+        if acks == 1:
+            return waiter.finish(None)
+
+        def report(ended) -> None:
+            if not ended.cancelled():
+                (waiter.fail if ended.exception() else waiter.finish)(ended.exception())
+
+        self.commits.append((next_offset, leader_epoch, future := DirectFuture()))
+        future.on_done = report
+        return len(self.commits) - 1
+
+    def forget(self, number: int) -> None:
+        assert self.commits[number][2].cancel()
 
     def commit(self, high_watermark: int) -> None:
         """The high watermark moves; whoever waits for it is told."""
         self.high_watermark = self.last_stable_offset = high_watermark
         for next_offset, _, future in self.commits:
             if next_offset <= high_watermark and not future.done():
-                future.set_result(None)
+                future.finish(None)
         self.wake()
 
     def readable_replicas(self) -> list[tuple[int, int, int]]:

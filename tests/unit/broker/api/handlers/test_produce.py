@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from broker.api.handlers import produce
+from broker.api.handlers.produce_acks import PendingAcks
 from broker.api.handlers.spec import CloseConnection
 from broker.coordinators.transactions.admission import BatchOrigin
 from ottla.core.errors import ErrorCode, ProtocolError, RecordsRefused
@@ -155,7 +156,7 @@ def test_a_failed_commit_is_the_error_of_its_partition_alone(world: World, code:
     async def test() -> None:
         first, second = world.add_topic("t", 2)
         reply = call(world, request(0, 1))
-        first.commits[0][2].set_exception(ProtocolError(code, "why"))
+        first.commits[0][2].fail(ProtocolError(code, "why"))
         second.commit(1)
         response = await reply
         assert codes(response) == [code, 0]
@@ -190,7 +191,7 @@ def test_a_commit_that_fails_in_the_turn_of_the_time_out_is_not_acknowledged(wor
 
         def depose() -> None:
             error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "why")
-            first.commits[0][2].set_exception(error)
+            first.commits[0][2].fail(error)
 
         # Runs in the same turn before the timer, so that what it wakes runs after the timer.
         asyncio.get_running_loop().call_soon(depose)
@@ -211,13 +212,46 @@ def test_a_lost_connection_leaves_commits_until_their_time_is_up(world: World) -
         reply = call(world, asked)
         reply.cancel()
         await asyncio.sleep(0)
-        first.commits[0][2].set_exception(ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER))
+        first.commits[0][2].fail(ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER))
         with pytest.raises(asyncio.CancelledError):
             await second.commits[0][2]
         await asyncio.sleep(0)
         assert reply.cancelled()
 
     run(test())
+
+
+@pytest.mark.parametrize("count", [2, 2_000])
+@pytest.mark.parametrize("end", ["committed", "failed", "timed out"])
+def test_a_waiting_response_is_complete_and_freed_without_the_garbage_collector(
+    world: World, end: str, count: int
+) -> None:
+    async def test() -> None:
+        (partition,) = world.add_topic("t")
+        asked = request(*[0] * count)
+        asked.timeout_ms = 0 if end == "timed out" else 60_000
+        reply = asyncio.ensure_future(call(world, asked))
+        while not reply.done():  # batches also end while the handler pauses
+            if end == "committed":
+                partition.commit(count)
+            elif end == "failed":
+                for *_, commit in partition.commits:
+                    commit.fail(ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR))
+            await asyncio.sleep(0)
+        assert codes(await reply) == [{"committed": 0, "failed": 56, "timed out": 7}[end]] * count
+        assert all(commit.done() for *_, commit in partition.commits)
+        assert len(world.services.deadlines) == 0
+
+    def count_pending() -> int:
+        return sum(type(one) is PendingAcks for one in gc.get_objects())
+
+    gc.disable()
+    try:
+        before = count_pending()
+        run(test())
+        assert count_pending() <= before
+    finally:
+        gc.enable()
 
 
 def test_errors_are_per_partition(world: World) -> None:
@@ -389,3 +423,19 @@ def test_a_failure_as_a_whole_is_told_of_every_partition() -> None:
     response = produce.fail(request(0, 3), 12, ErrorCode.UNKNOWN_SERVER_ERROR, "log")
     assert codes(response) == [-1, -1]
     response.encode(12)
+
+
+def test_an_admission_after_the_time_out_leaves_no_waiter(world: World) -> None:
+    async def test() -> None:
+        (partition,) = world.add_topic("t")
+        world.services.admissions = admissions = WaitingAdmissions()
+        asked = first_of_a_transaction()
+        asked.timeout_ms = 0
+        response = await call(world, asked)
+        admissions.appended[0].set_result(partition.append(memoryview(b""), acks=-1))
+        await asyncio.sleep(0)
+        assert codes(response) == [ErrorCode.REQUEST_TIMED_OUT]
+        assert response.responses[0].partition_responses[0].base_offset == -1
+        assert partition.commits == []
+
+    run(test())

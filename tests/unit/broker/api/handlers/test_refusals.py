@@ -109,13 +109,7 @@ def produce(acks: int, *topics: str) -> ProduceRequest:
 def test_a_produce_appends_what_is_allowed_and_reports_the_rest(world: World, acks: int) -> None:
     world.services.authorizer = Refusing("closed")
     (closed,), (opened,) = world.add_topic("closed"), world.add_topic("open")
-
-    def committed(*_: int) -> asyncio.Future[None]:
-        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        asyncio.get_running_loop().call_soon(future.set_result, None)
-        return future
-
-    opened.wait_committed = committed
+    opened.notify = lambda waiter, *_: asyncio.get_running_loop().call_soon(waiter.finish, None)
     response = ask(world.services, ApiKey.PRODUCE, 9, produce(acks, "closed", "open"))
     codes = {t.name: t.partition_responses[0].error_code for t in response.responses}
     assert codes == {"open": 0, "closed": ErrorCode.TOPIC_AUTHORIZATION_FAILED}
