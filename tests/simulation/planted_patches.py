@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 from typing import Any
 
 import storage.log
 from broker.replication import isr_change, manager, subscription
-from broker.replication.commit_futures import CommitFutures
 from broker.replication.feed import ReplicaFeed, Subscriber
 from broker.replication.followed_partition import FollowedPartition
 from broker.replication.follower_session import FollowerSession
@@ -41,12 +39,7 @@ Patch = tuple[Any, str, Any]
 
 
 def acknowledge_before_replication() -> list[Patch]:
-    def wait(self: CommitFutures, next_offset: int, leader_epoch: int) -> asyncio.Future[None]:
-        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        future.set_result(None)
-        return future
-
-    return [(CommitFutures, "wait", wait)]
+    return [(PartitionMachine, "wait", lambda *_: None)]
 
 
 def follower_acknowledges_unwritten() -> list[Patch]:
