@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -46,6 +48,20 @@ def test_a_changed_environment_reaches_the_next_cluster(monkeypatch: pytest.Monk
         first.kill(1)
         assert node.exit_code() == -signal.SIGKILL
     wait_gone([retired])
+
+
+def test_a_node_that_is_ending_by_itself_is_gone_after_a_kill() -> None:
+    with Cluster(brokers=1) as cluster:
+        pid, launcher = cluster.pid(1), shared_launcher().process
+        launcher.send_signal(signal.SIGSTOP)  # delays the report of the node's end
+        try:
+            os.kill(pid, signal.SIGKILL)
+            wait_gone([pid])
+        finally:
+            threading.Timer(0.5, launcher.send_signal, [signal.SIGCONT]).start()
+        with contextlib.suppress(OttlaError):  # the report has already arrived
+            cluster.kill(1)
+        assert cluster.running == []
 
 
 def test_a_node_reports_its_wrong_setting() -> None:

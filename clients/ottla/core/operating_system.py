@@ -387,7 +387,9 @@ def process_started(pid: int) -> str | None:
         return None if not state or state.startswith("Z") else started.strip()
     # The command's name is in parentheses and may contain any character, spaces included.
     fields = stat.rpartition(")")[2].split()
-    return None if fields[0] in ("Z", "X") else f"{boot_id() or ''}:{fields[19]}"
+    state, threads, started = fields[0], int(fields[17]), fields[19]
+    # The state is that of the main thread. Another one, which may wait for a disk, keeps all files.
+    return None if state in ("Z", "X") and threads <= 1 else f"{boot_id() or ''}:{started}"
 
 
 def _has_process_folder() -> bool:

@@ -21,6 +21,7 @@ import atexit
 import contextlib
 import json
 import select
+import signal
 import socket
 import subprocess
 import threading
@@ -67,6 +68,10 @@ class ForkedNode(NodeProcess):
     def exit_code(self) -> int | None:
         self._wait_report(0)
         return self._exit_code
+
+    def send(self, number: signal.Signals) -> bool:
+        """Like a child that is not reaped, the node counts as running until its report arrives."""
+        return super().send(number) or self.is_alive()
 
     def wait_ended(self, timeout_seconds: float) -> bool:
         if not self._wait_report(timeout_seconds):

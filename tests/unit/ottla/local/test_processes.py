@@ -2,6 +2,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -48,6 +49,28 @@ def test_a_process_that_ended_is_gone_even_before_it_is_reaped() -> None:
     assert not process.send(signal.SIGTERM)
     assert child.stdin is not None
     child.stdin.close()
+
+
+@pytest.mark.process
+@pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="reads /proc")
+def test_a_process_runs_until_its_last_thread_has_ended() -> None:
+    """A thread that waits for a disk outlasts a kill, and keeps the node's ports and locks."""
+    code = (
+        "import ctypes, threading as t; t.Thread(target=t.Event().wait).start(); "
+        "input(); ctypes.CDLL(None).pthread_exit(None)"
+    )
+    with subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, bufsize=0) as child:
+        try:
+            process = NodeProcess(1, ProcessIdentity(child.pid, process_started(child.pid)))
+            child.stdin.write(b"\n")
+            deadline = time.monotonic() + 60
+            while ") Z " not in Path(f"/proc/{child.pid}/stat").read_text():
+                assert time.monotonic() < deadline
+                time.sleep(0.01)
+            assert process.is_alive()
+        finally:
+            child.kill()
+        assert process.wait_ended(60)
 
 
 def test_no_process_has_no_start() -> None:
