@@ -14,7 +14,6 @@ import os
 import re
 import secrets
 import shutil
-import socket
 import ssl
 import subprocess
 import sys
@@ -26,18 +25,13 @@ import yaml
 
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
+from ottla.local.ports import free_ports
 
 pytestmark = [pytest.mark.scenario, pytest.mark.long]
 
 KUBERNETES = Path(__file__).parents[2] / "deploy" / "kubernetes"
 NAMESPACE = "streams"
 PACKAGES = ("kubernetes-server=1.34", "kubernetes-client=1.34", "etcd")
-
-
-def free_ports(count):
-    with contextlib.ExitStack() as stack:
-        bound = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [one.getsockname()[1] for one in bound]
 
 
 @contextlib.contextmanager

@@ -2,10 +2,11 @@
 
 import os
 import shutil
-import socket
 import subprocess
 import tempfile
 from pathlib import Path
+
+from ottla.local.ports import free_ports
 
 
 def _pg_ctl() -> str:
@@ -27,8 +28,7 @@ class Postgres:
         self._user = "nobody" if os.geteuid() == 0 else None  # the server refuses to run as root
         if self._user:
             shutil.chown(self._folder, self._user)
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
+        (port,) = free_ports(1)  # stays free while the server is stopped
         self.environment = {"PGHOST": "127.0.0.1", "PGPORT": str(port), "PGUSER": "test"}
         self._options = f"-h 127.0.0.1 -p {port} -k '' -c fsync=off -c shared_buffers=16MB"
         try:

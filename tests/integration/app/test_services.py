@@ -74,8 +74,12 @@ def wait_until(condition, what):
 
 @contextmanager
 def load(cluster):
-    """Sends payments during the block. Yields the good ones by account, and the poison ones."""
-    good, poison, done = defaultdict(list), [], threading.Event()
+    """Sends payments during the block. Yields the good ones by account, and the poison ones.
+
+    Good payments then continue until the poison ones are dead letters. An instance that inherits
+    three poison records and no good one waits as in an outage (docs/application-failures.md).
+    """
+    good, poison, ending, done = defaultdict(list), [], threading.Event(), threading.Event()
     producer = Producer({**cluster.client_config, "enable.idempotence": True})
 
     def send():
@@ -84,6 +88,9 @@ def load(cluster):
             number += 1
             account = f"account-{number % ACCOUNTS}"
             is_poison = number % 101 == 20  # the database refuses the amount
+            if ending.is_set():
+                account, is_poison = "never-blocked", False
+                done.wait(0.3)
             (poison if is_poison else good[account]).append(number)
             payment = {"id": number, "account": account, "cents": 10**30 if is_poison else 1}
             producer.produce("payments", json.dumps(payment), account)
@@ -93,6 +100,8 @@ def load(cluster):
         sending = pool.submit(send)
         try:
             yield good, poison
+            ending.set()
+            wait_until(lambda: {*dead_letters(cluster)} >= {*poison}, "all poison is set aside")
         finally:
             done.set()
         sending.result()
@@ -115,6 +124,10 @@ def committed(cluster, topic):
         return records
     finally:
         consumer.close()
+
+
+def dead_letters(cluster):
+    return sorted(value["id"] for _, value in committed(cluster, "payments.dlt"))
 
 
 def pay_by_http(instance, payment):
@@ -190,7 +203,7 @@ def story(page, folder, rounds):
                     running[0].send_signal(signal.SIGCONT)
 
         def is_finished():
-            dead = {value["id"] for _, value in committed(cluster, "payments.dlt")}
+            dead = set(dead_letters(cluster))
             assert dead <= set(poison)
             is_booked = count("bank_booking") == sum(map(len, good.values()))
             return is_booked and dead == set(poison) and not count("ottla_outbox")
@@ -204,7 +217,7 @@ def story(page, folder, rounds):
         for account, event in committed(cluster, "balances"):
             events[account].append((event["balance"], event["payment"]))
         assert events == {account: list(enumerate(ids, 1)) for account, ids in rows.items()}
-        assert sorted(value["id"] for _, value in committed(cluster, "payments.dlt")) == poison
+        assert dead_letters(cluster) == poison
 
 
 @pytest.mark.parametrize("rounds", [1, pytest.param(2, marks=pytest.mark.long)])
