@@ -31,6 +31,7 @@ from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.core.logs import configure_logging
 from ottla.core.operating_system import raise_descriptor_limit
 from ottla.core.redaction import without_secrets
+from storage.buffers import reuse_freed_buffers
 from storage.time_slicing import GC_THRESHOLDS
 
 if TYPE_CHECKING:
@@ -362,6 +363,7 @@ def _run(
         # writes to every object. To measure: time gc.collect(), and read /proc/PID/smaps_rollup.
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
+        reuse_freed_buffers()
         gc.enable()  # the command imports without it
         node = first
         while not stop.is_set():

@@ -5,6 +5,8 @@ from __future__ import annotations
 import ctypes
 from typing import Final
 
+_HEAP_BLOCK_BYTES_MAX: Final = 8 * 1024 * 1024
+
 _resize: Final = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.py_object, ctypes.c_ssize_t)(
     ("PyByteArray_Resize", ctypes.pythonapi)
 )
@@ -20,6 +22,15 @@ class SingleUseBuffer(bytearray):
 
     def __init__(self, size: int) -> None:
         _resize(self, size)
+
+
+def reuse_freed_buffers() -> None:
+    """Let glibc keep up to 16 MiB of a heap's freed memory. Other allocators ignore this.
+
+    It keeps twice the largest block that was ever freed (mallopt(3), M_MMAP_THRESHOLD). That is
+    less than the batches that wait for a write, so the kernel would clear new pages for most.
+    """
+    SingleUseBuffer(_HEAP_BLOCK_BYTES_MAX)
 
 
 def lasting(batch: memoryview) -> bytes | memoryview:
