@@ -30,8 +30,8 @@ from queue import SimpleQueue
 from typing import Final, Generic, Protocol, TypeAlias, TypeVar
 
 from ottla.core.clock import Clock
-from ottla.core.operating_system import move_to_this_core, open_semaphore
-from storage.write_queue import BRIEF_BYTES_MAX, QueuedFile, WriteQueue
+from ottla.core.operating_system import memory_bytes, move_to_this_core, open_semaphore
+from storage.write_queue import BRIEF_BYTES_MAX, WRITE_BACK_BYTES, QueuedFile, WriteQueue
 
 logger = logging.getLogger(__name__)
 
@@ -55,8 +55,8 @@ BEHIND_WAIT_MS_MAX: Final = 3_000
 UNWRITTEN_BYTES_MAX: Final = 128 * 1024 * 1024
 """With more, appends are refused."""
 BURST_PAUSE_MS: Final = 100
-BURST_WRITE_BACKS_MAX: Final = 32
-"""256 MiB."""
+BURST_WRITE_BACKS_MAX: Final = min(memory_bytes() // 32, 1 << 30) // WRITE_BACK_BYTES
+"""Three directories stay near a tenth of the memory, at which Linux begins its own write-back."""
 TICK_MS: Final = 1_000
 """How often an idle disk is tried, and how often a step is repeated that met a shortage."""
 

@@ -37,7 +37,7 @@ LOADS = (
 """Records of 1 KB in a batch, acks, replicas, connections, and batches in a request if not one."""
 TURN_SECONDS = 0.5
 SUSTAINED_SECONDS = (3, 15)
-"""Both versions leave a short turn in the page cache. The release also leaves 3 s there."""
+"""The first nearly fills the part of the page cache that may be dirty. The second exceeds it."""
 _SETTLE_SECONDS = 7
 _CLUSTER = f"""
 import json, sys

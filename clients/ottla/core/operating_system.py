@@ -211,6 +211,15 @@ def prefer_huge_pages(memory: mmap.mmap) -> None:
             cast(Any, memory).madvise(advice)
 
 
+def memory_bytes() -> int:
+    """The size of the machine's memory, regardless of a container's limit; 0 if it is unknown."""
+    sysconf = getattr(os, "sysconf", lambda _: 0)
+    try:
+        return max(0, int(sysconf("SC_PHYS_PAGES"))) * mmap.PAGESIZE
+    except (OSError, ValueError):
+        return 0
+
+
 def write_back(descriptor: int, position: int, size: int) -> OSError | None:
     """Pass these bytes of a file to the disk, and wait for it. This is no sync.
 

@@ -11,6 +11,7 @@ import pytest
 
 from ottla.core.clock import ManualClock, SystemClock
 from ottla.core.errors import ProtocolError
+from ottla.core.operating_system import memory_bytes
 from storage import write_queue, writer
 from storage.checkpoints import Checkpoints, MemoryStore
 from storage.config import LogConfig
@@ -202,6 +203,12 @@ def test_write_back_leaves_a_limited_part_of_a_burst_until_it_ends(monkeypatch, 
     monkeypatch.setattr(writer, "BURST_WRITE_BACKS_MAX", 8)
     monkeypatch.setattr(writer, "BURST_PAUSE_MS", 5)
     asyncio.run(story())
+
+
+def test_a_burst_may_leave_a_part_of_the_memory_unless_its_size_is_unknown(monkeypatch) -> None:
+    assert 0 < writer.BURST_WRITE_BACKS_MAX * write_queue.WRITE_BACK_BYTES <= memory_bytes() / 32
+    monkeypatch.setattr("os.sysconf", lambda _: -1)
+    assert memory_bytes() == 0
 
 
 def test_files_take_turns_at_write_back(written_back) -> None:
