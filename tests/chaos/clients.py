@@ -19,6 +19,9 @@ CLIENT_LOG = logging.getLogger("chaos.clients")
 """What librdkafka says; nobody hears it unless a handler is added."""
 CLIENT_LOG.addHandler(logging.NullHandler())
 CLIENT_LOG.propagate = False
+NO_REBOOTSTRAP = {"metadata.recovery.strategy": "none"}
+"""A consumer of librdkafka 2.16 can deadlock when it drops its brokers to bootstrap again:
+rd_kafka_toppar_undelegate and the handler of OffsetForLeaderEpoch wait for each other's lock."""
 KEYS = 20
 FLUSH_SECONDS_MAX = 60
 MESSAGE_TIMEOUT_MS = 120_000
@@ -140,6 +143,7 @@ class Reader:
         self._consumer = confluent_kafka.Consumer(
             {
                 **connect,
+                **NO_REBOOTSTRAP,
                 "client.id": name,
                 "group.id": f"unused-{name}",
                 "enable.auto.commit": False,

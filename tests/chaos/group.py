@@ -14,7 +14,7 @@ import confluent_kafka
 
 from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
-from tests.chaos.clients import CLIENT_LOG, note_read
+from tests.chaos.clients import CLIENT_LOG, NO_REBOOTSTRAP, note_read
 from tests.chaos.history import (
     Commit,
     GroupHistory,
@@ -113,6 +113,7 @@ class Group:
         consumer = confluent_kafka.Consumer(
             {
                 **self._connect,
+                **NO_REBOOTSTRAP,
                 "client.id": self._reader,
                 "group.id": self._name,
                 "auto.offset.reset": "earliest",
