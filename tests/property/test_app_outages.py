@@ -18,7 +18,7 @@ from ottla.app.engine.triage import Triage
 TICK_SECONDS = 0.25
 
 
-class World:
+class SimulatedListener:
     """Record n has the value n. A call has the result that downstream had when it began."""
 
     def __init__(self, seed=0, *, error=RuntimeError, partitions=1, **options):
@@ -100,7 +100,7 @@ def test_an_outage_makes_few_calls_and_only_poison_becomes_a_dead_letter(first_s
         pick = random.Random(seed).choice
         keys = pick([1, 2, 6, 50])
         order = pick(["key", "key", "partition"])
-        world = World(
+        simulated = SimulatedListener(
             seed,
             error=ConnectionError if keys < 3 else pick([ConnectionError, RuntimeError]),
             partitions=3 if order == "partition" else pick([1, 3]),
@@ -109,149 +109,149 @@ def test_an_outage_makes_few_calls_and_only_poison_becomes_a_dead_letter(first_s
             batch=pick([None, 20]),
             order=order,
         )
-        world.add(n % keys for n in range(30))
-        world.run(5)
-        world.is_down, world.calls = True, []
-        world.add(n % keys for n in range(100))
+        simulated.add(n % keys for n in range(30))
+        simulated.run(5)
+        simulated.is_down, simulated.calls = True, []
+        simulated.add(n % keys for n in range(100))
         if seed % 4:
-            world.add([0], poison=True)
-        world.add(n % keys for n in range(100))
-        world.run(150)
-        assert not world.dead, seed
-        assert len(world.calls) < 150, seed
-        assert world.error.__name__ in world.admission.problem(), seed
-        world.is_down = False
-        world.run(100)
-        world.assert_complete_and_in_order()
+            simulated.add([0], poison=True)
+        simulated.add(n % keys for n in range(100))
+        simulated.run(150)
+        assert not simulated.dead, seed
+        assert len(simulated.calls) < 150, seed
+        assert simulated.error.__name__ in simulated.admission.problem(), seed
+        simulated.is_down = False
+        simulated.run(100)
+        simulated.assert_complete_and_in_order()
 
 
 @pytest.mark.parametrize("retry", [[], [1, 1]])
 def test_a_long_run_of_poison_delays_good_records_only_briefly(retry):
-    world = World(retry=retry)
-    world.add(range(300), poison=True)
-    world.add(range(300, 310))
-    world.run(15)
-    world.assert_complete_and_in_order()
+    simulated = SimulatedListener(retry=retry)
+    simulated.add(range(300), poison=True)
+    simulated.add(range(300, 310))
+    simulated.run(15)
+    simulated.assert_complete_and_in_order()
 
 
 def test_a_lone_record_with_an_ordinary_error_has_exactly_its_attempts():
-    world = World(retry=[1, 10])
-    world.add([0], poison=True)
-    world.run(13)
-    assert (world.dead, len(world.calls)) == ([0], 3)
+    simulated = SimulatedListener(retry=[1, 10])
+    simulated.add([0], poison=True)
+    simulated.run(13)
+    assert (simulated.dead, len(simulated.calls)) == ([0], 3)
 
 
 def test_a_record_that_cannot_connect_while_others_succeed_becomes_a_dead_letter():
-    world = World(retry=[1, 10], error=ConnectionError)
-    world.is_down = True
-    world.add([0])
-    world.run(0.5)
-    world.is_down = False
-    world.add([1])
-    world.run(0.1)
-    world.is_down = True
-    world.run(13)
-    assert world.finished == [1, 0]
+    simulated = SimulatedListener(retry=[1, 10], error=ConnectionError)
+    simulated.is_down = True
+    simulated.add([0])
+    simulated.run(0.5)
+    simulated.is_down = False
+    simulated.add([1])
+    simulated.run(0.1)
+    simulated.is_down = True
+    simulated.run(13)
+    assert simulated.finished == [1, 0]
 
 
 def test_the_first_record_of_an_outage_waits_for_the_next_fetch():
-    world = World(retry=[])
-    world.is_down = True
-    world.add([0])
-    world.run(0.1)
-    world.add(range(20))
-    world.run(5)
-    assert not world.dead
+    simulated = SimulatedListener(retry=[])
+    simulated.is_down = True
+    simulated.add([0])
+    simulated.run(0.1)
+    simulated.add(range(20))
+    simulated.run(5)
+    assert not simulated.dead
 
 
 def test_a_record_has_all_its_attempts_after_an_outage():
-    world = World(retry=[1, 1, 1], error=ConnectionError)
-    world.is_down = True
-    world.add([0], poison=True)
-    world.run(30)
-    world.is_down = False
-    world.add([1])
-    world.run(30)
-    calls = [numbers for _, numbers in world.calls]
+    simulated = SimulatedListener(retry=[1, 1, 1], error=ConnectionError)
+    simulated.is_down = True
+    simulated.add([0], poison=True)
+    simulated.run(30)
+    simulated.is_down = False
+    simulated.add([1])
+    simulated.run(30)
+    calls = [numbers for _, numbers in simulated.calls]
     assert calls[calls.index([1]) + 1 :] == [[0]] * 4
-    assert world.dead == [0]
+    assert simulated.dead == [0]
 
 
 def test_rejections_are_no_outage():
-    world = World(error=Reject)
-    world.is_down = True
-    world.add(range(50))
-    world.run(1)
-    assert len(world.dead) == 50
+    simulated = SimulatedListener(error=Reject)
+    simulated.is_down = True
+    simulated.add(range(50))
+    simulated.run(1)
+    assert len(simulated.dead) == 50
 
 
 def test_the_success_of_an_earlier_call_does_not_end_an_outage():
-    world = World(workers=2, retry=[])
-    world.add([0])
-    slow = world.take()
-    world.is_down = True
-    world.add(range(1, 20))
-    world.run(5)
-    world.end(slow, None)
-    world.run(1)
-    assert world.admission.problem()
-    assert not world.dead
+    simulated = SimulatedListener(workers=2, retry=[])
+    simulated.add([0])
+    slow = simulated.take()
+    simulated.is_down = True
+    simulated.add(range(1, 20))
+    simulated.run(5)
+    simulated.end(slow, None)
+    simulated.run(1)
+    assert simulated.admission.problem()
+    assert not simulated.dead
 
 
 def test_resume_releases_records_that_are_all_poison_but_not_after_a_pause():
-    world = World(retry=[1])
-    world.add(range(4), poison=True)
-    world.run(30)
-    world.admission.pause()
-    assert world.admission.problem() is None
-    world.admission.resume()
-    world.run(30)
-    assert not world.dead
-    assert "app.resume()" in world.admission.problem()
-    world.admission.resume()
-    world.run(3)
-    world.assert_complete_and_in_order()
+    simulated = SimulatedListener(retry=[1])
+    simulated.add(range(4), poison=True)
+    simulated.run(30)
+    simulated.admission.pause()
+    assert simulated.admission.problem() is None
+    simulated.admission.resume()
+    simulated.run(30)
+    assert not simulated.dead
+    assert "app.resume()" in simulated.admission.problem()
+    simulated.admission.resume()
+    simulated.run(3)
+    simulated.assert_complete_and_in_order()
 
 
 def test_an_outage_ends_with_its_partitions_and_leaves_their_records():
-    world = World(retry=[])
-    world.is_down = True
-    world.add(range(20))
-    world.run(5)
-    world.scheduler.revoke(world.scheduler.partitions)
-    world.triage.on_revoked()
-    world.run(1)
-    assert (world.admission.problem(), world.dead) == (None, [])
+    simulated = SimulatedListener(retry=[])
+    simulated.is_down = True
+    simulated.add(range(20))
+    simulated.run(5)
+    simulated.scheduler.revoke(simulated.scheduler.partitions)
+    simulated.triage.on_revoked()
+    simulated.run(1)
+    assert (simulated.admission.problem(), simulated.dead) == (None, [])
 
 
 def test_without_pause_on_outage_every_record_uses_up_its_attempts():
-    world = World(retry=[0], pause_on_outage=False)
-    world.is_down = True
-    world.add(range(20))
-    world.run(2)
-    assert (len(world.dead), len(world.calls)) == (20, 40)
+    simulated = SimulatedListener(retry=[0], pause_on_outage=False)
+    simulated.is_down = True
+    simulated.add(range(20))
+    simulated.run(2)
+    assert (len(simulated.dead), len(simulated.calls)) == (20, 40)
 
 
 @pytest.mark.parametrize("batch", [None, 4])
 def test_a_rate_allows_no_burst_after_an_idle_time(batch):
-    world = World(rate=2, workers=8, batch=batch)
-    world.run(60)
-    world.add(range(100))
-    world.run(10)
-    assert 16 <= len(world.finished) <= 24
+    simulated = SimulatedListener(rate=2, workers=8, batch=batch)
+    simulated.run(60)
+    simulated.add(range(100))
+    simulated.run(10)
+    assert 16 <= len(simulated.finished) <= 24
 
 
 def test_a_batch_starts_when_it_is_full_or_its_oldest_record_has_waited():
-    world = World(batch=3, batch_wait=5)
+    simulated = SimulatedListener(batch=3, batch_wait=5)
     for keys in ([0], [1], [2, 3], [4]):
-        world.add(keys)
-        world.run(1)
-    world.run(10)
-    assert [(int(at), numbers) for at, numbers in world.calls] == [(2, [0, 1, 2]), (7, [3, 4])]
+        simulated.add(keys)
+        simulated.run(1)
+    simulated.run(10)
+    assert [(int(at), numbers) for at, numbers in simulated.calls] == [(2, [0, 1, 2]), (7, [3, 4])]
 
 
 def test_a_batch_that_waits_does_not_stop_the_fetching():
-    world = World(batch=2_000, batch_wait=5)
-    world.add(range(1_500))
-    world.run(1)
-    assert world.scheduler.plan_fetch() == set()
+    simulated = SimulatedListener(batch=2_000, batch_wait=5)
+    simulated.add(range(1_500))
+    simulated.run(1)
+    assert simulated.scheduler.plan_fetch() == set()

@@ -25,8 +25,8 @@ from storage.inspection.places import find_places
 from storage.inspection.report import Findings, LogReport, Severity
 from storage.manager import LogManager
 from storage.vfs import OpenMode, read_file
-from tests.property.test_compaction import CONFIG, CompactionMachine
-from tests.property.test_storage_log import LogMachine
+from tests.property.compaction_machine import CONFIG, CompactionMachine
+from tests.property.log_machine import LogMachine
 from tests.support.compaction import keyed
 from tests.support.disk import FOLDER, SMALL, Disk, append, fill, marker
 from tests.support.examples import examples

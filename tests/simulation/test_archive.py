@@ -6,9 +6,8 @@ import pytest
 
 from tests.simulation.archive.planted import ARCHIVE_PLANTED
 from tests.simulation.campaign import run_each, run_many, run_planted
+from tests.simulation.limits import JOBS, SEEDS_MAX
 from tests.simulation.settings import ARCHIVED_FROM
-from tests.simulation.test_planted import SEEDS_MAX
-from tests.simulation.test_simulation import JOBS
 
 pytestmark = pytest.mark.process
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.campaign import missing_mistakes, replay, run_many, run_planted
+from tests.simulation.limits import JOBS
 from tests.simulation.mistakes.planted import MISTAKE_PLANTED
 from tests.simulation.mistakes.settings import MISTAKES, MISTAKES_PER_RUN
 from tests.simulation.settings import MISTAKES_FROM
-from tests.simulation.test_simulation import JOBS
 
 pytestmark = pytest.mark.process
 

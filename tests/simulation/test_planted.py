@@ -8,10 +8,8 @@ from __future__ import annotations
 import pytest
 
 from tests.simulation.campaign import run_planted
+from tests.simulation.limits import JOBS, SEEDS_MAX
 from tests.simulation.planted import PLANTED
-from tests.simulation.test_simulation import JOBS
-
-SEEDS_MAX = 10
 
 
 @pytest.mark.process

@@ -7,10 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.campaign import replay, run_each, run_many, run_planted
+from tests.simulation.limits import JOBS, SEEDS_MAX
 from tests.simulation.settings import SHARED_FROM
 from tests.simulation.shares.planted import SHARE_PLANTED
-from tests.simulation.test_planted import SEEDS_MAX
-from tests.simulation.test_simulation import JOBS
 
 pytestmark = pytest.mark.process
 

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
 
 from tests.simulation.campaign import missing_faults, replay, run_many
+from tests.simulation.limits import JOBS
 from tests.simulation.regressions import REGRESSIONS
 from tests.simulation.settings import DELETED_FROM, REASSIGNED_FROM
 
 pytestmark = pytest.mark.process
-
-JOBS = min(os.cpu_count() or 1, 4)
 SEEDS = range(10)
 """Few, and in them everything happens; `make simulate` has more."""
 EVENTS_MIN = 250_000

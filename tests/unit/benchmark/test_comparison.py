@@ -1,63 +1,17 @@
 from __future__ import annotations
 
 import contextlib
-from pathlib import Path
 
 import pytest
 
-from ottla.core.errors import OttlaError
 from tests.benchmark.compare import warm_up
 from tests.benchmark.compare.__main__ import START, Comparison, Family
 from tests.benchmark.compare.samples import KAFKA, OTTLA, Measure, Results
 from tests.benchmark.compare.session import Session, WarmUp
 from tests.benchmark.compare.system import System
+from tests.unit.benchmark.fake_system import FakeSystem
 
 RATE = Measure("produce/rate", "rate", "MB/s", False)
-
-
-class FakeSystem(System):
-    """Notes what is done to it in a list that all share."""
-
-    def __init__(self, name: str, done: list[str]) -> None:
-        self.name = name
-        self._done = done
-        self._done.append(f"{name} made")
-
-    @property
-    def bootstrap(self) -> str:
-        return ""
-
-    @property
-    def tls_bootstrap(self) -> str:
-        return ""
-
-    def spawn(self, node_id: int) -> None:
-        self._done.append(f"{self.name} {node_id} spawned")
-
-    def pid(self, node_id: int) -> int:
-        raise NotImplementedError
-
-    def kill(self, node_id: int) -> None:
-        raise NotImplementedError
-
-    def kill_all(self) -> None:
-        raise NotImplementedError
-
-    def close(self) -> None:
-        self._done.append(f"{self.name} closed")
-
-    def log_directories(self) -> list[Path]:
-        return []
-
-    def wait_in_sync(self, topic: str, seconds_max: float = 0.0) -> None:
-        if "a node ended" in self._done:
-            raise OttlaError("replicas are not in sync")
-
-    def resident_mib(self) -> list[float]:
-        return [1.0] * 3
-
-    def compiler_threads(self) -> dict[int, float]:
-        return {1: 1e6 * self._done.count("compiled")}
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from tests.benchmark.compare import histogram, sustained
 from tests.benchmark.compare.samples import KAFKA, OTTLA, Results
 from tests.benchmark.compare.session import Session
 from tests.benchmark.compare.sustained_load import LATE_MS_MAX, Counters, Schedule
-from tests.unit.benchmark.test_comparison import FakeSystem
+from tests.unit.benchmark.fake_system import FakeSystem
 
 
 @pytest.mark.parametrize(("share", "exact"), [(0.5, 500), (0.99, 990), (1.0, 1_000)])

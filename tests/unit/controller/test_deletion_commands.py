@@ -9,19 +9,7 @@ from controller.state import TOPIC
 from ottla.core.deleted_topics import deleted_name
 from ottla.core.errors import ErrorCode
 from tests.support.cluster_states import Cluster
-
-
-def delete(cluster: Cluster, name: str = "t", undelete_ms: int = 100) -> pb.TopicResult:
-    command = pb.DeleteTopics(
-        topics=[pb.TopicName(name=name)], timestamp_ms=1000, undelete_ms=undelete_ms
-    )
-    return cluster.do(delete_topics=command).topics[0]
-
-
-def undelete(cluster: Cluster, topic_id: bytes, name: str = "t", former: str = "t") -> pb.Result:
-    return cluster.do(
-        undelete_topic=pb.UndeleteTopic(topic_id=topic_id, deleted_name=former, name=name)
-    )
+from tests.unit.controller.topic_deletions import delete, undelete
 
 
 def deleted_topic(**configs: str) -> tuple[Cluster, bytes]:

@@ -14,7 +14,12 @@ from controller.state_machine import Crossing, MetadataStateMachine
 from controller.upgrades import FIRST_RELEASE, THIS_RELEASE, Software, finalize_fault
 from ottla.core.errors import ConfigError, ErrorCode
 from tests.support.cluster_states import Cluster
-from tests.unit.controller.test_service import CLUSTER, Harness, run, running_service
+from tests.unit.controller.service_harness import (
+    CLUSTER,
+    of_first_release,
+    run,
+    running_service,
+)
 
 LATER = LEVEL_MAX + 1
 
@@ -22,13 +27,6 @@ LATER = LEVEL_MAX + 1
 def features(level: int, **options: bool) -> metadata_pb2.UpdateFeatures:
     update = metadata_pb2.FeatureUpdate(name=RULES_FEATURE, level=level)
     return metadata_pb2.UpdateFeatures(updates=[update], **options)
-
-
-def of_first_release(harness: Harness) -> None:
-    """The cluster was created by the first release, and its brokers run it."""
-    harness.software = FIRST_RELEASE
-    harness.service._voter_levels = lambda: {1: 26, 2: 25}  # type: ignore[method-assign]
-    harness.service.active._voter_levels = harness.service._voter_levels
 
 
 @pytest.mark.parametrize(

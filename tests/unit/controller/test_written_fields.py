@@ -17,8 +17,13 @@ from controller.commands import COMMANDS, Sender
 from controller.generated import metadata_pb2 as pb
 from controller.rules import rules_of
 from controller.state import ClusterState, Record
-from tests.unit.controller.test_service import Harness, new_topic, run, running_service
-from tests.unit.controller.test_upgrades import of_first_release
+from tests.unit.controller.service_harness import (
+    Harness,
+    new_topic,
+    of_first_release,
+    run,
+    running_service,
+)
 
 FIRST = frozenset(Path(__file__).with_name("fields_of_level_25.txt").read_text().split())
 RECORDS_SINCE_27 = frozenset(

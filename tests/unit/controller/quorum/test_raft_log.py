@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from controller.quorum import raft_log as module
-from controller.quorum.bootstrap import format_voter
 from controller.quorum.metadata_log import (
     CommandTooLarge,
     Leadership,
@@ -18,46 +17,10 @@ from controller.quorum.metadata_log import (
     ProposalLost,
     QuorumBusy,
 )
-from controller.quorum.raft_log import RaftMetadataLog
-from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, InvariantError
-from tests.support.memory_vfs import MemoryVfs
-from tests.support.raft_simulation import History
+from tests.unit.controller.quorum.single_voter import Node
 
 WAIT_MS = 10_000
-
-
-class Node:
-    """One voter that is its own quorum."""
-
-    def __init__(self, vfs: MemoryVfs | None = None) -> None:
-        self.vfs = vfs or MemoryVfs()
-        if not self.vfs.exists("/q/voter.mark"):
-            format_voter("/q", "test", 1, [1], vfs=self.vfs)
-        self.machine = History()
-        self.changes: list[Leadership] = []
-        self.leads = asyncio.Event()
-        self.log = RaftMetadataLog(
-            1,
-            {1: Address("127.0.0.1", 0)},
-            Address("127.0.0.1", 0),
-            "/q",
-            self.machine,
-            asyncio.get_running_loop(),
-            self.vfs,
-        )
-        self.log.add_leadership_listener(self.listen)
-
-    def listen(self, leadership: Leadership) -> None:
-        self.changes.append(leadership)
-        if leadership.is_self:
-            self.leads.set()
-
-    async def ready(self) -> RaftMetadataLog:
-        self.log.start()
-        async with asyncio.timeout(10):
-            await self.leads.wait()
-        return self.log
 
 
 def _run(story: Callable[[], Coroutine[Any, Any, None]]) -> None:

@@ -16,16 +16,16 @@ from controller.quorum.inbox import Received
 from controller.quorum.voter_thread import VoterThread
 from controller.upgrades import FIRST_RELEASE, THIS_RELEASE, Software
 from storage.vfs import read_file
-from tests.unit.controller.quorum.test_listening import (
+from tests.unit.controller.quorum.handshakes import (
     VOTE,
     Aborted,
     Context,
     Recorder,
-    _batch,
-    _hello,
-    _server,
+    batch_message,
+    hello_message,
+    raft_listener,
 )
-from tests.unit.controller.quorum.test_raft_log import Node
+from tests.unit.controller.quorum.single_voter import Node
 
 MARK = "/q/voter.mark"
 
@@ -40,10 +40,10 @@ def voter(stated: dict[int, Software], level: int = 25) -> VoterThread:
 
 
 def test_a_voter_states_its_version_and_levels() -> None:
-    server = _server(Recorder())
+    server = raft_listener(Recorder())
     for connection, stated in enumerate((None, Software("0.2.0", 7, 26), None), 1):
         message = None if stated is None else stated.message()
-        list(server.Exchange(iter([]), Context(_hello(connection, software=message))))
+        list(server.Exchange(iter([]), Context(hello_message(connection, software=message))))
         assert server.software == {2: stated or FIRST_RELEASE}  # which states nothing
 
 
@@ -53,10 +53,10 @@ def test_a_voter_that_has_not_called_is_not_known() -> None:
 
 
 def test_a_voter_below_the_finalized_level_is_refused_with_what_to_do() -> None:
-    events, context = Recorder(), Context(_hello())
+    events, context = Recorder(), Context(hello_message())
     events.level = 26
     with pytest.raises(Aborted):
-        list(_server(events).Exchange(iter([_batch()]), context))
+        list(raft_listener(events).Exchange(iter([batch_message()]), context))
     assert context.refusal is not None
     assert context.refusal[0] == grpc.StatusCode.PERMISSION_DENIED
     assert "start node 2 with the release" in context.refusal[1]

@@ -14,7 +14,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import api_versions_response as versions
 from ottla.protocol.messages import describe_configs_response as settings
 from ottla.protocol.messages.update_features_response import UpdateFeaturesResponse
-from tests.unit.ottla.client.test_quorum import OneAnswer
+from tests.unit.ottla.client.fixed_response import OneAnswer
 
 VERSIONS = {1: "0.2.0", 2: None}
 

@@ -1,41 +1,17 @@
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, cast
+from typing import cast
 
 import pytest
 
 from ottla.client import quorum
 from ottla.client.cluster import Cluster
-from ottla.client.errors import ConnectionLostError
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.messages import describe_quorum_response as answer
 from ottla.protocol.messages.add_raft_voter_response import AddRaftVoterResponse
 from ottla.protocol.messages.remove_raft_voter_response import RemoveRaftVoterResponse
-
-
-class OneAnswer:
-    """A cluster that answers so, once it has lost `losses` answers."""
-
-    def __init__(self, response: object, losses: int = 0) -> None:
-        self.response = response
-        self.losses = losses
-        self.asked: list[Any] = []
-
-    def ask(self, key: object, message: object, kind: object) -> object:
-        self.asked.append(message)
-        if self.losses:
-            self.losses -= 1
-            raise ConnectionLostError("lost")
-        return self.response
-
-    def retry(self, what: str, attempt: Callable[[], object]) -> object:
-        while True:
-            try:
-                return attempt()
-            except ConnectionLostError:
-                continue
+from tests.unit.ottla.client.fixed_response import OneAnswer
 
 
 def as_cluster(fake: OneAnswer) -> Cluster:

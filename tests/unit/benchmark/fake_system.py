@@ -1,0 +1,53 @@
+"""A system under benchmark that starts no process and records its calls."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from ottla.core.errors import OttlaError
+from tests.benchmark.compare.system import System
+
+
+class FakeSystem(System):
+    """Notes what is done to it in a list that all share."""
+
+    def __init__(self, name: str, done: list[str]) -> None:
+        self.name = name
+        self._done = done
+        self._done.append(f"{name} made")
+
+    @property
+    def bootstrap(self) -> str:
+        return ""
+
+    @property
+    def tls_bootstrap(self) -> str:
+        return ""
+
+    def spawn(self, node_id: int) -> None:
+        self._done.append(f"{self.name} {node_id} spawned")
+
+    def pid(self, node_id: int) -> int:
+        raise NotImplementedError
+
+    def kill(self, node_id: int) -> None:
+        raise NotImplementedError
+
+    def kill_all(self) -> None:
+        raise NotImplementedError
+
+    def close(self) -> None:
+        self._done.append(f"{self.name} closed")
+
+    def log_directories(self) -> list[Path]:
+        return []
+
+    def wait_in_sync(self, topic: str, seconds_max: float = 0.0) -> None:
+        if "a node ended" in self._done:
+            raise OttlaError("replicas are not in sync")
+
+    def resident_mib(self) -> list[float]:
+        return [1.0] * 3
+
+    def compiler_threads(self) -> dict[int, float]:
+        return {1: 1e6 * self._done.count("compiled")}
