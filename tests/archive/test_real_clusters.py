@@ -15,6 +15,8 @@ from ottla.local.cluster import LocalCluster
 from ottla.testing import Cluster
 from tests.support.operating import until
 
+pytestmark = pytest.mark.scenario
+
 LAG = {"ottla.archive.lag.max.ms": 500}
 OF_THE_ARCHIVE = re.compile(r"broker\.archive|storage\.archive|obstore|.*\.archiv(e|ing)_pb2")
 
@@ -63,8 +65,6 @@ def test_a_node_without_an_archive_imports_nothing_of_it(monkeypatch):
     assert [name for name in imported if OF_THE_ARCHIVE.match(name)] == []
 
 
-@pytest.mark.scenario
-@pytest.mark.long
 def test_a_restore_point_keeps_what_compaction_has_removed(tmp_path: Path):
     """trap 24"""
     settings = {**LAG, "ottla.backup.retention.ms": 0, "log.cleaner.backoff.ms": 100}
@@ -93,8 +93,6 @@ def test_a_restore_point_keeps_what_compaction_has_removed(tmp_path: Path):
         assert {key: value for _, key, value in after} == {b"other": b"once", b"kept": b"new"}
 
 
-@pytest.mark.scenario
-@pytest.mark.long
 def test_the_archive_follows_an_unclean_election_and_keeps_the_lost_records(tmp_path: Path):
     unclean = {"unclean.leader.election.enable": True, "min.insync.replicas": 1}
     with Cluster(3, archive=tmp_path, settings=LAG) as cluster, Admin(cluster.bootstrap) as admin:
