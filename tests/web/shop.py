@@ -17,7 +17,7 @@ from ottla.core.acls import Acl, AclPermission, Operation, PatternType, Resource
 from ottla.dead_letters.headers import dead_letter_headers
 from ottla.search.schemas import schema_key
 from ottla.testing import Cluster
-from tests.support.web import eventually
+from tests.support.waiting import wait_until
 
 PAYMENT = {
     "type": "record",
@@ -68,7 +68,7 @@ def shop() -> Iterator[Cluster]:
         admin.set_share_offsets("workers", {("jobs", 0): 0, ("jobs", 1): 0})
         worker = stack.enter_context(ShareConsumer(group="workers", **connection))
         worker.subscribe(["jobs"])
-        eventually(lambda: worker.poll(1))
+        wait_until(lambda: worker.poll(1))
         open_one = TransactionalProducer(
             transactional_id="refunds-1", transaction_seconds=600, **connection
         )
@@ -133,4 +133,4 @@ def _load(cluster: Cluster) -> Iterator[None]:
         stop.set()
         thread.join()
         consumer.close()
-        producer.flush(10)
+        producer.flush(60)

@@ -8,7 +8,7 @@ import httpx2
 import pytest
 
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.acls import Operation
 from ottla.local.cluster import LocalCluster
 from ottla.local.plan import ClusterPlan, plan_on_ports
 from ottla.local.ports import free_ports
@@ -18,7 +18,9 @@ from tests.support.certificates import Authority
 from tests.support.node_settings import CLUSTER_ID
 from tests.support.sasl_cluster import PASSWORD, PROVIDER, USER, sasl_cluster
 from tests.support.secured_cluster import secured_cluster
-from tests.support.web import events, eventually, log_in, ok, problem, text_of, token_of
+from tests.support.user_accounts import allow
+from tests.support.waiting import wait_until
+from tests.support.web import events, log_in, ok, problem, text_of, token_of
 
 PROXY = "127.0.0.3"
 
@@ -33,14 +35,9 @@ def secure():
             admin.create_acls([allow("reader", Operation.READ, "public")])
         for node_id in cluster.node_ids:
             with web.client(cluster, node_id, auth=("reader", "pass:wörd")) as reader:
-                eventually(lambda: reader.get("/v1/topics/public").is_success)
+                wait_until(lambda: reader.get("/v1/topics/public").is_success)
         yield cluster
         web.check_no_errors(cluster)
-
-
-def allow(user, operation, name, host="*", resource=ResourceType.TOPIC):
-    principal = f"User:{user}"
-    return Acl(resource, PatternType.LITERAL, name, principal, host, operation, AclPermission.ALLOW)
 
 
 def as_admin(cluster):
@@ -121,7 +118,7 @@ def test_the_right_to_create_a_topic_is_enough(secure):
         admin.set_password("maker", "p")
         admin.create_acls([allow("maker", Operation.CREATE, "made")])
     with web.client(secure, auth=("maker", "p")) as http:
-        assert eventually(lambda: http.post("/v1/topics", json={"name": "made"}).is_success)
+        assert wait_until(lambda: http.post("/v1/topics", json={"name": "made"}).is_success)
 
 
 def test_rights_and_the_audit_log_see_the_address_of_the_http_client(secure):
@@ -136,7 +133,7 @@ def test_rights_and_the_audit_log_see_the_address_of_the_http_client(secure):
     ):
         for index in range(3):  # the leaders are three brokers
             url = f"/v1/topics/public/records?partition={index}"
-            eventually(lambda url=url: there.post(url, content=b"x").is_success)
+            wait_until(lambda url=url: there.post(url, content=b"x").is_success)
             problem(here.post(url, content=b"x"), 403)
         problem(there.post("/v1/topics/secret/records", content=b"x"), 403)
         problem(there.delete("/v1/topics/public"), 403)
@@ -156,7 +153,7 @@ def test_rights_and_the_audit_log_see_the_address_of_the_http_client(secure):
         }
 
     with as_admin(secure) as auditor:
-        eventually(lambda: auditor.get("/v1/topics/audit").is_success and entries() >= wanted)
+        wait_until(lambda: auditor.get("/v1/topics/audit").is_success and entries() >= wanted)
 
 
 def test_the_console_shows_and_changes_only_what_the_user_may(secure):
@@ -209,7 +206,7 @@ def test_a_new_password_ends_sessions_and_streams(secure):
         admin.set_password("leaver", "old")
         admin.create_acls([allow("leaver", Operation.READ, "public")])
         with web.client(secure, auth=("leaver", "old")) as api, web.client(secure) as console:
-            eventually(lambda: api.get("/v1/topics/public").is_success)
+            wait_until(lambda: api.get("/v1/topics/public").is_success)
             log_in(console, "leaver", "old")
             assert console.get("/console/topics").status_code == 200
             with api.stream("GET", "/v1/topics/public/events") as stream:

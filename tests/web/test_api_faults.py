@@ -10,6 +10,7 @@ import pytest
 
 from ottla.testing import Cluster
 from tests.support import web
+from tests.support.waiting import async_wait_until
 from tests.support.web import read_all
 
 pytestmark = pytest.mark.scenario
@@ -141,8 +142,7 @@ def test_keys_are_remembered_through_killed_brokers_and_a_restart():
 
         async def progress():
             before = len(places)
-            while len(places) < before + 100:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+            await async_wait_until(lambda: len(places) >= before + 100)
 
         async def story():
             stop = asyncio.Event()

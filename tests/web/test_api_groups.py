@@ -11,7 +11,8 @@ from ottla.client import Admin, Consumer, TransactionalProducer
 from ottla.client.model import OffsetSpec
 from tests.support import web
 from tests.support.queue_commands import ottla
-from tests.support.web import eventually, ok, problem
+from tests.support.waiting import wait_until
+from tests.support.web import ok, problem
 
 
 def fill(http, topic, count):
@@ -84,16 +85,16 @@ def test_members_share_the_partitions_on_any_broker(cluster, http, topic):
     def partitions(member):
         return {one["partition"] for one in poll(member)["records"]}
 
-    everything = eventually(lambda: (found := poll("a")) and len(found["records"]) == 3 and found)
+    everything = wait_until(lambda: (found := poll("a")) and len(found["records"]) == 3 and found)
     assert partitions("b") == set()  # a is still working on its records
-    kept, taken = partitions("a"), eventually(lambda: partitions("b"))
+    kept, taken = partitions("a"), wait_until(lambda: partitions("b"))
     assert (kept | taken, kept & taken) == ({0, 1, 2}, set())
     assert "does not own" in problem(http.post(f"{url}/commit", json=everything["commit"]), 409)
     outsider = {**everything["commit"], "member": None}
     assert "has members" in problem(http.post(f"{url}/commit", json=outsider), 409)
     ok(http.post(f"{url}/commit", json=poll("a")["commit"]))
     ok(http.delete(f"{url}/members/b"))
-    assert eventually(lambda: partitions("a")) == taken
+    assert wait_until(lambda: partitions("a")) == taken
     problem(http.delete(f"{url}/members/b"), 404)
     for node in nodes:
         node.close()
@@ -172,12 +173,12 @@ def test_all_faces_agree_on_the_lag_of_transactions_and_before_the_first_commit(
             finish()
     with Admin(cluster.bootstrap) as admin:
         ends = {(topic, index): OffsetSpec.LATEST for index in range(3)}
-        eventually(lambda: {one.offset for one in admin.list_offsets(ends).values()} == {6})
+        wait_until(lambda: {one.offset for one in admin.list_offsets(ends).values()} == {6})
         admin.set_offsets("finished", dict.fromkeys(ends, 2))
     with Consumer(cluster.bootstrap, group="classic", auto_commit=False) as consumer:
         consumer.subscribe([topic])
-        eventually(lambda: consumer.poll(0.1) is not None and len(consumer.positions()) == 3)
-        eventually(
+        wait_until(lambda: consumer.poll(0.1) is not None and len(consumer.positions()) == 3)
+        wait_until(
             lambda: (
                 http.post("/v1/groups/modern/poll", json={"topic": topic, "member": "a"})
                 .json()
@@ -185,7 +186,7 @@ def test_all_faces_agree_on_the_lag_of_transactions_and_before_the_first_commit(
             )
         )
         for group, lag in (("classic", 6), ("modern", 6), ("finished", 0)):
-            eventually(lambda: lags(cluster, http, group, topic) == [lag] * 7)  # noqa: B023
+            wait_until(lambda: lags(cluster, http, group, topic) == [lag] * 7)  # noqa: B023
     row = ok(http.get("/v1/groups/modern"))["offsets"][0]
     assert (row["lag"], row["oldest_offset"], row["cause"]) == (2, 0, "no commit")
     assert "No commit in 3 partitions" in web.text_of(http.get("/console/group?id=modern"))

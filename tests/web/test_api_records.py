@@ -14,8 +14,11 @@ from ottla.client import Admin, Producer, TransactionalProducer
 from ottla.client.quotas import QuotaEntity
 from ottla.core.hashing import partition_for_key
 from tests.support import web
-from tests.support.web import events, eventually, ok, problem, read_all
+from tests.support.waiting import wait_until
+from tests.support.web import events, ok, problem, read_all
 from tests.web.shop import PAYMENT, avro, registered
+
+pytestmark = pytest.mark.default_leases  # a paused follower must leave the ISR
 
 
 def consumed(cluster, topic, count):
@@ -96,7 +99,7 @@ def test_a_repeat_after_more_partitions_loses_no_record(http):
     request = {"json": {"records": records}, "headers": {"Idempotency-Key": "once"}}
     problem(http.post(f"{url}/batches", **request), 413)
     ok(http.patch(url, json={"partitions": 3, "settings": {"max.message.bytes": None}}))
-    eventually(lambda: http.post(f"{url}/batches", **request).is_success)
+    wait_until(lambda: http.post(f"{url}/batches", **request).is_success)
     assert "b" * 2000 in [one["value"] for one in read_all(http, "growing")]
 
 
@@ -197,7 +200,7 @@ def test_aborted_records_are_left_out_unless_they_are_wanted(cluster, http, topi
             producer.send(topic, value, partition=0)
             producer.flush()
             end()
-    assert [one["value"] for one in eventually(lambda: read_all(http, topic))] == ["committed"]
+    assert [one["value"] for one in wait_until(lambda: read_all(http, topic))] == ["committed"]
     assert len(read_all(http, topic, isolation="read_uncommitted")) == 2
 
 
@@ -259,7 +262,7 @@ def test_a_reader_decompresses_one_batch_at_a_time_and_starves_no_partition(clus
         seen.update(partitions)
         return len(seen) == 12
 
-    eventually(has_seen_all)
+    wait_until(has_seen_all)
 
 
 def test_readers_are_limited_and_end_with_their_connections(cluster, http, topic):
@@ -273,7 +276,7 @@ def test_readers_are_limited_and_end_with_their_connections(cluster, http, topic
     ok(http.post(f"/v1/topics/{topic}/records?partition=1", content=b"producers are served"))
     for one in streams:
         one.close()
-    eventually(lambda: http.get(f"/v1/topics/{topic}/records").is_success)
+    wait_until(lambda: http.get(f"/v1/topics/{topic}/records").is_success)
 
 
 def test_the_response_waits_for_all_in_sync_replicas(cluster):
@@ -291,7 +294,7 @@ def test_the_response_waits_for_all_in_sync_replicas(cluster):
     cluster.wait_in_sync(topic)
     for node_id in cluster.node_ids:
         with web.client(cluster, node_id) as node:
-            eventually(lambda: node.get("/health/ready").is_success)
+            wait_until(lambda: node.get("/health/ready").is_success)
 
 
 def test_the_quota_of_a_user_applies(cluster, http, topic):
@@ -324,7 +327,7 @@ def test_a_search_finds_what_is_decoded(cluster, http, topic):
     def keys(**query):
         return sorted(one["key"] for one in read_all(http, topic, **query))
 
-    eventually(lambda: keys(text="4711") == ["avro", "json"])
+    wait_until(lambda: keys(text="4711") == ["avro", "json"])
     assert keys(path="order", equals="4711") == ["avro", "json"]
     assert keys(text="MÜLLER") == ["escaped"]
     assert keys(key="order-17") == ["order-17"]

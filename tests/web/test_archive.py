@@ -10,7 +10,8 @@ from ottla.local.doctor import diagnose
 from ottla.local.health import observe_for_doctor
 from ottla.testing import Cluster
 from tests.support import web
-from tests.support.web import eventually, text_of
+from tests.support.waiting import wait_until
+from tests.support.web import text_of
 
 
 def metrics(http):
@@ -42,7 +43,7 @@ def test_a_backup_and_its_failure_are_shown(tmp_path):
         assert (facts.has_archive, diagnose(facts).hints) == ({1: True}, [])
 
         archive.rename(tmp_path / "unmounted")
-        eventually(lambda: "The archive is behind" in text_of(http.get("/console/")))
+        wait_until(lambda: "The archive is behind" in text_of(http.get("/console/")))
         assert metrics(http)["ottla_archive_errors_total"] > found["ottla_archive_errors_total"]
         (finding,) = diagnose(observe_for_doctor(cluster.bootstrap, None)).findings
         assert "the archive is behind" in finding.problem

@@ -19,11 +19,12 @@ from ottla.core.acls import Acl, AclPermission, Operation, PatternType, Resource
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.dead_letters.headers import dead_letter_headers
 from tests.support import web
+from tests.support.chromium import FLAGS, check_usable
+from tests.support.waiting import wait_until
 from tests.web.shop import shop
 
 pytestmark = [pytest.mark.browser, pytest.mark.needs("chromium")]
 
-FLAGS = ("gpu", "quic", "background-networking", "component-update", "sync")
 DESK = {"width": 1440, "height": 900}
 PHONE = {"width": 375, "height": 720}
 PICTURES = {
@@ -121,20 +122,6 @@ def picture(page, name):
     assert page.screenshot(path=folder and Path(folder) / f"{name}.png").startswith(b"\x89PNG")
 
 
-def check_usable(page):
-    """axe finds nothing for screen readers or contrast, and nothing is wider than the screen."""
-    from axe_playwright_python.sync_playwright import Axe
-
-    if page.evaluate("window.axe === undefined"):
-        page.evaluate(Axe().axe_script + "; null")
-    found = page.evaluate(
-        """async () => (await axe.run({resultTypes: ["violations"]}))
-            .violations.map(one => [one.id, one.nodes[0].html])"""
-    )
-    assert found == []
-    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
-
-
 def test_the_pictures_cover_every_page():
     paths = [url.partition("?")[0] for url, _ in PICTURES.values()]
     unseen = [
@@ -156,7 +143,7 @@ def test_the_plots_move_until_they_are_paused(page, expect):
     page.wait_for_timeout(4_500)
     assert plots.nth(3).inner_html() == paused
     page.get_by_role("button", name="Resume updates").click()
-    web.eventually(lambda: plots.nth(3).inner_html() != paused)
+    wait_until(lambda: plots.nth(3).inner_html() != paused)
 
 
 def test_a_reassignment_shows_its_progress(page, expect, cluster, admin):
@@ -354,7 +341,7 @@ def test_names_and_values_of_users_stay_text(page, expect, cluster, admin, text)
     page.get_by_label("Key", exact=True).fill(text)
     page.get_by_role("button", name="Show").click()
     shown(4)
-    web.eventually(lambda: page.goto("/console/audit") and text in page.inner_text("main"))
+    wait_until(lambda: page.goto("/console/audit") and text in page.inner_text("main"))
     shown(1)
 
 

@@ -10,8 +10,9 @@ import pytest
 from ottla.client import Producer
 from ottla.testing import Cluster
 from tests.support import web
-from tests.web.test_browser import FLAGS, check_usable
-from tests.web.test_console_records import dead_letters
+from tests.support.chromium import FLAGS, check_usable
+from tests.support.console_records import dead_letters
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.browser, pytest.mark.needs("chromium")]
 
@@ -107,7 +108,7 @@ def test_a_search_continues_by_itself_until_it_is_stopped(page, expect):
     expect(page.get_by_role("progressbar")).to_be_visible()
     page.get_by_role("button", name="Stop").click()
     expect(page.locator(".record")).to_have_count(0)
-    web.eventually(lambda: page.title() and held)  # a call lets Playwright run its handlers
+    wait_until(lambda: page.title() and held)  # a call lets Playwright run its handlers
     page.get_by_role("button", name="Continue").click()
     expect(page.locator(".value")).to_contain_text("order-000017")
     expect(page.get_by_role("progressbar")).to_be_hidden()
@@ -155,5 +156,5 @@ def test_ticked_letters_are_retried_and_the_others_wait(page, expect, cluster):
     page.get_by_role("button", name="Send them again").click()
     expect(page.get_by_role("main")).to_contain_text("Records sent again: 2")
     url = f"/console/dead-letters/{topic}.dlt"
-    web.eventually(lambda: page.goto(url) and page.locator(".record").count() == 1)
+    wait_until(lambda: page.goto(url) and page.locator(".record").count() == 1)
     expect(page.locator(".place")).to_contain_text("offset 0")

@@ -7,7 +7,6 @@ import socket
 import subprocess
 import sys
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
@@ -15,15 +14,16 @@ from ottla.client import Admin
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.local.ports import free_ports
 from ottla.testing import Cluster
-from tests.support import web
+from tests.support import django_provider, web
 from tests.support.certificates import Authority
-from tests.web.test_browser import FLAGS, check_usable
+from tests.support.chromium import FLAGS, check_usable
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
 NGINX = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin") or "nginx"
-PROVIDER = Path(__file__).parents[1] / "support" / "django_provider.py"
 PEOPLE = {"alice": "payments", "admin": "salaries"}
 """Each group may use the topic of its name."""
-MANUAL = Path(__file__).parents[2] / "docs" / "proxies.md"
+MANUAL = ROOT / "docs" / "proxies.md"
 
 pytestmark = [pytest.mark.browser, pytest.mark.needs("chromium", NGINX)]
 
@@ -37,7 +37,7 @@ def serving(port, *command):
 
     with subprocess.Popen(list(map(str, command))) as process:
         try:
-            web.eventually(listens)
+            wait_until(listens)
             yield
         finally:
             process.kill()
@@ -73,7 +73,9 @@ def issuer(tmp_path, proxy_port):
     (port,) = free_ports(1)
     back = f"https://127.0.0.1:{proxy_port}/kafka/console/login/callback"
     people = map(":".join, PEOPLE.items())
-    with serving(port, sys.executable, "-I", PROVIDER, tmp_path, port, back, *people):
+    with serving(
+        port, sys.executable, "-I", django_provider.__file__, tmp_path, port, back, *people
+    ):
         yield f"http://localhost:{port}/o"  # for the browser, another site
 
 
@@ -96,7 +98,7 @@ def proxy(tmp_path, proxy_port, issuer):
         for node_id in cluster.node_ids:
             login = (cluster.security.user, cluster.security.password)
             with web.client(cluster, node_id, auth=login) as http:
-                web.eventually(lambda: http.get("/v1/topics/salaries").is_success)
+                wait_until(lambda: http.get("/v1/topics/salaries").is_success)
         with nginx(tmp_path, proxy_port, cluster):
             yield f"https://127.0.0.1:{proxy_port}"
         web.check_no_errors(cluster)

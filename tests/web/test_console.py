@@ -1,6 +1,5 @@
 """Searches, formats and forms of the console, without a browser."""
 
-import html
 import json
 import re
 import time
@@ -11,24 +10,11 @@ from broker.web.console.app import PAGES
 from ottla.client import Admin, Producer
 from ottla.testing import Cluster
 from tests.support import web
+from tests.support.console_records import all_places, places
 from tests.support.shell import User
-from tests.support.web import eventually, ok, text_of, token_of
+from tests.support.waiting import wait_until
+from tests.support.web import ok, text_of, token_of
 from tests.web.shop import PAYMENT, avro, registered
-
-
-def places(page):
-    assert page.status_code == 200, text_of(page)
-    return [(int(p), int(o)) for p, o in re.findall(r"Partition (\d+), offset (\d+)", page.text)]
-
-
-def all_places(http, url):
-    found = []
-    while url:
-        page = http.get(url)
-        found += places(page)
-        onward = re.search(r'href="([^"]*)" rel="next"', page.text)
-        url = onward and html.unescape(onward[1])
-    return found
 
 
 @pytest.fixture
@@ -97,7 +83,7 @@ def test_avro_is_decoded_with_the_registrys_topic_or_a_pasted_schema(cluster, ht
             producer.send(topic, value, partition=0)
         producer.flush()
         url = f"/console/topics/{topic}/records"
-        eventually(lambda: "no Avro schema with id 2" in text_of(http.get(f"{url}?format=avro")))
+        wait_until(lambda: "no Avro schema with id 2" in text_of(http.get(f"{url}?format=avro")))
         reference = {"name": "Payment", "subject": "payment", "version": 1}
         producer.send("_schemas", registered(2, "refund", refund, references=[reference]))
     assert '{ "of": { "order": 5, "method": "card" } }' in text_of(http.get(url))
@@ -160,7 +146,7 @@ def test_a_broker_alone_shows_its_audit_file_and_stops_with_open_streams(tmp_pat
     settings = {"audit.log.file": str(tmp_path / "audit.log")}
     with Cluster(brokers=1, settings=settings) as cluster, web.client(cluster) as http:
         ok(http.post("/v1/topics", json={"name": "audited"}))
-        eventually(lambda: "CREATE_TOPICS topic audited" in text_of(http.get("/console/audit")))
+        wait_until(lambda: "CREATE_TOPICS topic audited" in text_of(http.get("/console/audit")))
         with http.stream("GET", "/v1/topics/audited/events"):
             assert cluster.stop(1)
         assert " ERROR " not in cluster.log(1)

@@ -9,16 +9,16 @@ import re
 import pytest
 
 from broker.web.console.exporting import csv_rows
-from ottla.client import Admin, ClientOptions, Producer, TransactionalProducer
+from ottla.client import ClientOptions, Producer, TransactionalProducer
 from ottla.dead_letters import retry
-from ottla.dead_letters.headers import dead_letter_headers
 from ottla.record.json_format import parse_record
 from ottla.testing import Cluster
 from tests.support import web
+from tests.support.console_records import all_places, dead_letters, places
 from tests.support.shell import User
+from tests.support.waiting import wait_until
 from tests.support.web import text_of, token_of
 from tests.web.shop import PAYMENT, avro, registered
-from tests.web.test_console import all_places, places
 
 LICENCE = {
     "type": "record",
@@ -176,17 +176,6 @@ def test_a_copy_keeps_the_bytes_that_are_not_edited(cluster, http):
     assert exported(http, url, partition=1) == [*originals, *originals, edited]
 
 
-def dead_letters(cluster, *causes):
-    topic = cluster.fresh_topic(partitions=1)
-    with Admin(cluster.bootstrap) as admin, Producer(cluster.bootstrap) as producer:
-        admin.create_topic(f"{topic}.dlt", 1)
-        for offset, cause in enumerate(causes):
-            origin = {"topic": topic, "partition": 0, "offset": offset, "timestamp_ms": None}
-            headers = dead_letter_headers([], ValueError(cause), group="billing", **origin)
-            producer.send(f"{topic}.dlt", b"%d" % offset, headers=headers)
-    return topic
-
-
 def test_a_retry_sends_only_the_matching_or_chosen_letters_and_each_once(cluster, http, tmp_path):
     topic = dead_letters(cluster, "address", "gateway", "address", "gateway", "address")
     url = f"/console/dead-letters/{topic}.dlt"
@@ -196,7 +185,7 @@ def test_a_retry_sends_only_the_matching_or_chosen_letters_and_each_once(cluster
         assert http.post(address, data=form).status_code == 200
 
     def wait_for(waiting):
-        web.eventually(lambda: places(http.get(url)) == [(0, n) for n in reversed(waiting)])
+        wait_until(lambda: places(http.get(url)) == [(0, n) for n in reversed(waiting)])
 
     for _ in range(2):
         send(link_of(http.get(f"{url}?text=gateway"), "Retry matching"))
@@ -214,7 +203,7 @@ def test_a_retry_sends_only_the_matching_or_chosen_letters_and_each_once(cluster
     def sent():
         return [int(value) for value, _, _ in exported(http, f"/console/topics/{topic}")]
 
-    web.eventually(lambda: len(sent()) >= 5)
+    wait_until(lambda: len(sent()) >= 5)
     assert sent() == [1, 3, 4, 0, 2]
     commits = http.get(f"/console/topics/__consumer_offsets/records?text=ottla-dlt.{topic}")
     assert f'"topic": "{topic}.dlt"' in text_of(commits)

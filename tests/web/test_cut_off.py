@@ -2,17 +2,11 @@
 
 import asyncio
 import base64
-import json
-import os
-import ssl
-import subprocess
-import time
 from contextlib import ExitStack
-from dataclasses import replace
 
 import pytest
 
-from ottla.client import Admin, AuthenticationError, Security
+from ottla.client import Admin, AuthenticationError
 from ottla.core.acls import Operation
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.scram import ScramMechanism
@@ -20,15 +14,12 @@ from ottla.protocol.messages.create_delegation_token_request import CreateDelega
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest
 from ottla.testing import Cluster
-from tests.integration.test_delegation_tokens import log_in
-from tests.integration.test_sasl_listener import Client
 from tests.support import web
 from tests.support.in_loop import in_loop
 from tests.support.sasl import scram_client
-from tests.support.sasl_cluster import PROVIDER, sasl_cluster
-from tests.support.secured_cluster import secured_cluster
-from tests.support.shell import OTTLA
-from tests.web.test_access import allow
+from tests.support.sasl_client import Client, log_in
+from tests.support.user_accounts import admin_of, allow, ottla
+from tests.support.waiting import wait_until
 
 REFUSED = ErrorCode.SASL_AUTHENTICATION_FAILED
 
@@ -45,24 +36,6 @@ def secure():
 def admin(secure):
     with Admin(secure.bootstrap, security=secure.security) as admin:
         yield admin
-
-
-def admin_of(cluster, user, password, **more):
-    security = replace(cluster.security, user=user, password=password, **more)
-    return Admin(cluster.bootstrap, security=security)
-
-
-def ottla(cluster, *words, user="admin", password_file=None):
-    password_file = password_file or cluster.directory / "clients" / "admin.password"
-    login = ("--user", user, "--password-file", password_file)
-    return subprocess.run(
-        [OTTLA, *login, "--tls-ca", cluster.directory / "certs" / "ca.pem", "user", *words],
-        env={**os.environ, "OTTLA_BOOTSTRAP": cluster.bootstrap},
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
 
 
 @in_loop
@@ -85,11 +58,11 @@ async def test_nothing_of_a_user_works_after_a_cut_off(secure, admin):
         web.log_in(console, *basic)
         assert console.get("/console/topics").status_code == 200
         for api in apis:
-            web.eventually(lambda: api.get("/v1/topics/watched").is_success)  # noqa: B023
+            wait_until(lambda: api.get("/v1/topics/watched").is_success)  # noqa: B023
         stream = stack.enter_context(apis[1].stream("GET", "/v1/topics/watched/events"))
         assert stream.status_code == 200
 
-        web.eventually(lambda: admin.cut_off_user("mallory") == [])
+        wait_until(lambda: admin.cut_off_user("mallory") == [])
 
         for client in clients:
             assert await client.is_closed()
@@ -103,7 +76,7 @@ async def test_nothing_of_a_user_works_after_a_cut_off(secure, admin):
 
         admin.readmit_user("mallory")
         assert console.get("/console/topics").status_code == 303
-        web.eventually(lambda: apis[1].get("/v1/topics").is_success)
+        wait_until(lambda: apis[1].get("/v1/topics").is_success)
         assert (await log_in(secure, 2, *basic))[1].error_code == ErrorCode.NONE
         assert (await log_in(secure, 2, *by_token))[1].error_code == REFUSED
 
@@ -180,74 +153,3 @@ def test_a_password_for_one_mechanism_ends_the_old_one_of_the_other(secure, admi
     old = admin_of(secure, "alice", "leaked", mechanism="SCRAM-SHA-256")
     with old, pytest.raises(AuthenticationError):
         old.describe_cluster()
-
-
-@pytest.mark.scenario
-@pytest.mark.long
-def test_the_commands_report_what_changed_and_name_a_silent_broker(tmp_path):
-    file = tmp_path / "password"
-    file.write_text("first")
-    with Cluster(brokers=3, secure=True) as cluster:
-        ottla(cluster, "add", "bob", "--new-password-file", file)
-        own = ottla(cluster, "password", "--generate", "--json", user="bob", password_file=file)
-        with admin_of(cluster, "bob", json.loads(own.stdout)["password"]) as bob:
-            bob.describe_cluster()
-        assert ottla(cluster, "join", "User:bob", "a", "Group:b").stdout == "bob is in a, b.\n"
-        assert ottla(cluster, "leave", "bob", "a").stdout == "bob is in b.\n"
-        assert "yourself" in ottla(cluster, "cut-off", "admin").stderr
-        assert "exactly the name" in ottla(cluster, "cut-off", "bbo", "--dry-run").stderr
-        cluster.kill(3)
-        done = ottla(cluster, "cut-off", "bob", "--json")
-        assert done.returncode == 1
-        assert 3 in json.loads(done.stdout)["unconfirmed_brokers"]
-        cluster.start(3)
-        _, response = asyncio.run(log_in(cluster, 3, "bob", json.loads(own.stdout)["password"]))
-        assert "cut" in response.error_message
-        _, listed = json.loads(ottla(cluster, "list", "--json").stdout)
-        assert (listed["groups"], listed["cut_off"]) == (["b"], True)
-        assert ottla(cluster, "readmit", "bob").stdout == "Readmitted bob.\n"
-
-
-@pytest.mark.scenario
-@pytest.mark.long
-@in_loop
-async def test_a_certificate_does_not_connect_after_a_cut_off(tmp_path):
-    with secured_cluster(tmp_path) as secured, Admin(secured.open_address) as admin:
-        signed = secured.authority.sign("carol")
-        tls = ssl.create_default_context(cafile=signed.authority)
-        tls.load_cert_chain(signed.certificate, signed.key)
-        host, port = secured.address.split(":")
-        client = Client(*await asyncio.open_connection(host, int(port), ssl=tls))
-        assert (await client.ask(MetadataRequest(), 12)).brokers
-        url = f"https://{secured.cluster.http_address(1)}"
-        with web.client(secured.cluster, base_url=url, verify=tls) as http:
-            web.ok(http.get("/v1/topics"))
-            admin.cut_off_user("carol")
-            assert http.get("/v1/topics").status_code == 401
-        assert await client.is_closed()
-        client = Client(*await asyncio.open_connection(host, int(port), ssl=tls))
-        client.send(MetadataRequest(), 12)
-        assert await client.is_closed()
-
-
-@pytest.mark.scenario
-@pytest.mark.long
-def test_an_oauth_token_from_before_a_cut_off_never_works_again(tmp_path):
-    def works(token):
-        with web.client(secured.cluster, headers={"authorization": f"Bearer {token}"}) as http:
-            over_http = http.get("/v1/topics").is_success
-        address = f"127.0.0.1:{secured.ports['SASL_PLAINTEXT']}"
-        try:
-            with Admin(address, security=Security(token=token)) as bob:
-                return over_http, bool(bob.list_topics())
-        except AuthenticationError:
-            return over_http, False
-
-    with sasl_cluster(tmp_path) as secured, Admin(secured.cluster.bootstrap) as admin:
-        old = PROVIDER.token("bob", iat=int(time.time()))
-        assert works(old) == (True, True)
-        admin.cut_off_user("bob")
-        new = PROVIDER.token("bob", iat=int(time.time()) + 1)
-        assert works(old) == works(new) == (False, False)
-        admin.readmit_user("bob")
-        assert (works(old), works(new)) == ((False, False), (True, True))

@@ -9,7 +9,8 @@ from ottla.client import Admin, TransactionalProducer
 from ottla.core.units import setting_text, setting_value
 from ottla.testing import Cluster
 from tests.support import web
-from tests.support.web import eventually, log_in, ok, text_of, token_of
+from tests.support.waiting import wait_until
+from tests.support.web import log_in, ok, text_of, token_of
 
 
 @pytest.fixture(scope="module")
@@ -91,9 +92,9 @@ def test_a_topic_is_emptied_after_its_name_is_typed(http, admin):
     ok(http.patch("/v1/topics/full", json={"settings": {"cleanup.policy": "compact,delete"}}))
     assert "type its name" in refusal(send(http, "topics/full", action="empty", confirm="ful"))
     assert len(web.read_all(http, "full")) == 2
-    eventually(lambda: send(http, "topics/full", action="empty", confirm="full").status_code == 303)
+    wait_until(lambda: send(http, "topics/full", action="empty", confirm="full").status_code == 303)
     assert web.read_all(http, "full") == []
-    eventually(lambda: http.get("/v1/topics/audit").is_success)
+    wait_until(lambda: http.get("/v1/topics/audit").is_success)
     assert "audit log" in refusal(send(http, "topics/audit", action="empty", confirm="audit"))
 
 
@@ -128,7 +129,7 @@ def test_figures_say_what_they_count(cluster, http, admin):
         total = sum(len(one.partitions) for one in admin.list_topics(internal=True))
         return re.search(rf"Partitions{total} \d+ of them internal", text_of(http.get("/console/")))
 
-    eventually(counts_all_partitions)
+    wait_until(counts_all_partitions)
 
 
 def test_a_user_is_added_given_rights_and_removed(cluster, http, admin):
@@ -143,7 +144,7 @@ def test_a_user_is_added_given_rights_and_removed(cluster, http, admin):
     assert "pässword" not in differing.text
     send(http, "users", **user, again=" pässword ")
     assert "exists already" in refusal(send(http, "users", **user, again=" pässword "))
-    eventually(lambda: status(" pässword ") == 403)
+    wait_until(lambda: status(" pässword ") == 403)
     right = {"action": "add", "principal": "erin", "permission": "allow", "resource": "topic"}
     right |= {"operation": "consume", "prefix": "on"}
     assert "wildcard" in refusal(send(http, "rights", **right, name="shop-*"))
@@ -153,7 +154,7 @@ def test_a_user_is_added_given_rights_and_removed(cluster, http, admin):
             send(http, "rights", **{**right, "name": "a", **wrong})
         )
     send(http, "rights", **right, name="shop-")
-    eventually(lambda: status(" pässword ") == 200)
+    wait_until(lambda: status(" pässword ") == 200)
     describe, _ = re.findall(
         r'href="/console/(rights[^"]*edit=\w+)"',
         http.get("/console/rights?q=erin&sort=operation").text,
@@ -163,7 +164,7 @@ def test_a_user_is_added_given_rights_and_removed(cluster, http, admin):
     assert left == ["ALLOW READ on TOPIC PREFIXED 'shop-' for User:erin from *"]
     assert "any more" in refusal(send(http, html.unescape(describe), action="remove"))
     send(http, "users?edit=erin", action="remove")
-    eventually(lambda: status(" pässword ") == 401)
+    wait_until(lambda: status(" pässword ") == 401)
 
 
 def test_a_user_gets_and_loses_the_rights_of_a_group(cluster, http, admin):
@@ -175,7 +176,7 @@ def test_a_user_gets_and_loses_the_rights_of_a_group(cluster, http, admin):
     assert "write Group:ops" in refusal(send(http, "rights", **right, principal="group:ops"))
     send(http, "rights", **right, principal=f"Group:{group}")
     with web.client(cluster, auth=("gina", "secret")) as gina:
-        eventually(lambda: gina.get("/v1/topics/tickets").status_code == 403)
+        wait_until(lambda: gina.get("/v1/topics/tickets").status_code == 403)
         for member in ("gina", "CN=without password"):
             assert send(http, "users", action="join", member=member, group=group).status_code == 303
         ok(gina.get("/v1/topics/tickets"))
@@ -195,8 +196,8 @@ def test_users_change_their_own_password_for_all_mechanisms(cluster, http, admin
     right = {"action": "add", "principal": "frank", "permission": "allow", "resource": "cluster"}
     send(http, "rights", **right, operation="describe")
     with web.client(cluster) as frank:
-        eventually(lambda: log_in(frank, "frank", "old").status_code == 303)
-        eventually(lambda: frank.get("/console/users").is_success)
+        wait_until(lambda: log_in(frank, "frank", "old").status_code == 303)
+        wait_until(lambda: frank.get("/console/users").is_success)
         for path in ("users", "users?edit=frank", "rights"):
             assert 'name="action"' not in frank.get(f"/console/{path}").text
         change = {"action": "password", "password": "new", "again": "new"}

@@ -2,7 +2,6 @@
 
 import re
 import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -10,9 +9,11 @@ from ottla.client import Admin
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
 from tests.support import web
-from tests.support.web import eventually, ok
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
+from tests.support.web import ok
 
-PAGE = Path(__file__).parents[2] / "docs" / "schemas.md"
+PAGE = ROOT / "docs" / "schemas.md"
 
 
 @pytest.fixture(scope="module")
@@ -65,7 +66,7 @@ def test_the_nodes_own_responses_follow_changes_of_schemas_and_rights(cluster, h
         web.client(cluster, auth=("reader", "a password")) as reader,
     ):
         admin.set_password("reader", "a password")
-        eventually(lambda: reader.get("/subjects").is_success)
+        wait_until(lambda: reader.get("/subjects").is_success)
         for version, schema in enumerate(('"int"', '"long"'), 1):
             registered = ok(http.post("/subjects/kept/versions", json={"schema": schema}))
             by_id = f"/schemas/ids/{registered['id']}"
@@ -75,9 +76,9 @@ def test_the_nodes_own_responses_follow_changes_of_schemas_and_rights(cluster, h
             for path in (latest, kept, by_id):
                 assert reader.get(path).json()["error_code"] == 40301
         admin.create_acls([allow])
-        eventually(lambda: reader.get(kept).is_success)
+        wait_until(lambda: reader.get(kept).is_success)
         assert reader.delete(latest).json()["error_code"] == 40301
         admin.create_acls([deny])
-        eventually(lambda: reader.get(latest).status_code == 403)
+        wait_until(lambda: reader.get(latest).status_code == 403)
         assert reader.get(kept).status_code == 403
     assert [ok(http.delete(latest)) for _ in range(2)] == [2, 1]

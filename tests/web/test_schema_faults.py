@@ -12,9 +12,10 @@ import pytest
 from ottla.testing import Cluster
 from tests.support import web
 from tests.support.numbered_schemas import avro, register
+from tests.support.waiting import wait_until
 from tests.support.web import ok
 
-pytestmark = [pytest.mark.scenario, pytest.mark.long]
+pytestmark = pytest.mark.scenario
 
 
 def test_a_write_is_visible_on_every_broker_at_once(cluster):
@@ -55,7 +56,7 @@ def test_every_acknowledged_id_stays_and_names_one_schema():
             counts = Counter(node_id for node_id, *_ in acknowledged[start:])
             return all(counts[one] >= 10 for one in node_ids)
 
-        web.eventually(is_done)
+        wait_until(is_done)
 
     with Cluster(brokers=3) as cluster, ThreadPoolExecutor(6) as pool:
         everyone, distinct = cluster.node_ids, itertools.count(1_000_000)

@@ -19,6 +19,7 @@ from ottla.protocol.messages.leave_group_response import LeaveGroupResponse
 from ottla.testing import Cluster
 from tests.support import web
 from tests.support.numbered_schemas import avro, register, schema_record
+from tests.support.waiting import wait_until
 from tests.support.web import ok
 
 TOPIC = "_schemas"
@@ -86,10 +87,10 @@ def test_a_topic_is_taken_over_without_its_invalid_and_aborted_records(cluster, 
             producer.send(TOPIC, *schema_record(number)[::-1])
             producer.flush()
             end()
-    web.eventually(lambda: len(ok(http.get("/subjects"))) == 3_001)
+    wait_until(lambda: len(ok(http.get("/subjects"))) == 3_001)
     assert ok(register(http, "other", 77))["id"] == 77
     assert ok(register(http, "new", 0))["id"] == 3_002
-    web.eventually(lambda: "offset 0" in cluster.log(1))
+    wait_until(lambda: "offset 0" in cluster.log(1))
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,8 @@ from ottla.schemas import wire
 from ottla.testing import Cluster
 from tests.support import web
 from tests.support.command_line import Outcome
-from tests.support.web import eventually, log_in, ok, problem, text_of, token_of
+from tests.support.waiting import wait_until
+from tests.support.web import log_in, ok, problem, text_of, token_of
 
 ID = {"name": "id", "type": "int"}
 READER = ("reader", "pass:wörd")
@@ -236,7 +237,7 @@ def test_the_right_to_a_subject_is_enough_to_decode_and_is_needed(cluster, ottla
         acls.append(Acl(ResourceType.TOPIC, PatternType.LITERAL, closed, *right))
         admin.create_acls([*acls, Acl(ResourceType.TOPIC, PatternType.LITERAL, topic, *writing)])
     with web.client(cluster, auth=READER) as http:
-        eventually(lambda: http.get(f"/v1/topics/{topic}").is_success)
+        wait_until(lambda: http.get(f"/v1/topics/{topic}").is_success)
         (found,) = web.read_all(http, topic, text="_field", decode=True)
         assert found["value_decoded"] == {"id": 1, "open_field": 2}
         log_in(http, *READER)

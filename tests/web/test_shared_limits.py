@@ -13,7 +13,7 @@ from broker.web.api.app import READERS_MAX
 from ottla.client import Admin
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
-from tests.support.queue_commands import eventually
+from tests.support.waiting import wait_until
 
 CONNECTIONS_MAX = 16
 TOKEN = "the-token-of-this-test"
@@ -91,7 +91,7 @@ def is_served(link):
 
 def test_the_streams_of_one_user_leave_readers_for_others(cluster, stack):
     board, admin = basic("board", "secret"), basic("admin", cluster.security.password)
-    eventually(lambda: get(stack, cluster, "/v1/topics/news", board).status, 200)
+    wait_until(lambda: get(stack, cluster, "/v1/topics/news", board).status == 200)
     streams = [get(stack, cluster, "/v1/topics/news/events", board) for _ in range(READERS_MAX + 1)]
     assert [one.status for one in streams] == [200] * READERS_MAX + [503]
     assert get(stack, cluster, "/v1/topics/news/records", admin).status == 200
@@ -114,11 +114,11 @@ def test_only_a_trusted_load_balancer_names_the_client(cluster, stack):
     assert is_served(connect(stack, cluster, header("192.0.2.7"), "127.0.0.2"))
     with contextlib.suppress(OSError):
         assert not is_served(connect(stack, cluster, header("192.0.2.66"), "127.0.0.2"))
-    eventually(lambda: "192.0.2.66:4000) refused: 0 connections" in cluster.log(1), True)
+    wait_until(lambda: "192.0.2.66:4000) refused: 0 connections" in cluster.log(1))
     for sent, source in ((b"", "127.0.0.2"), (header("192.0.2.7"), "127.0.0.1")):
         with pytest.raises((ssl.SSLError, ConnectionError)):
             connect(stack, cluster, sent, source)
-    eventually(lambda: "it sent no PROXY header" in cluster.log(1), True)
+    wait_until(lambda: "it sent no PROXY header" in cluster.log(1))
 
 
 def test_metrics_need_the_token_and_probes_do_not(cluster, stack):

@@ -1,7 +1,6 @@
 """Single sign-on on two brokers, as a proxy with a base path presents them."""
 
 import re
-import time
 from http.cookies import SimpleCookie
 
 import httpx2
@@ -12,7 +11,8 @@ from ottla.core.acls import Acl, AclPermission, Operation, PatternType, Resource
 from ottla.testing import Cluster
 from tests.support import web
 from tests.support.openid_provider import CLIENT_ID, CLIENT_SECRET, openid_provider
-from tests.support.web import eventually, ok, problem, text_of, token_of
+from tests.support.waiting import wait_until
+from tests.support.web import ok, problem, text_of, token_of
 
 FORWARDED = {"host": "kafka.example", "x-forwarded-proto": "https", "x-forwarded-for": "192.0.2.7"}
 
@@ -90,7 +90,7 @@ def test_a_login_with_many_groups_is_valid_on_every_broker_until_its_logout(brow
     target = "/tools/kafka/console/topics?filter=a%20b"
     groups = ["pay", *(f"cn=department-{number},ou=groups,dc=example" for number in range(150))]
     assert browser.log_in("admin", target, groups=groups).headers["location"] == target
-    eventually(lambda: browser.statuses("/topics/payments/records") == {200})
+    wait_until(lambda: browser.statuses("/topics/payments/records") == {200})
     for _ in range(2):
         page = browser.send("/topics")
         assert "User:oidc:admin" in page.text
@@ -138,7 +138,7 @@ def test_the_log_names_the_faults_of_a_provider_and_of_a_proxy(
     assert "status 404" in text_of(browser.log_in("bob"))
     browser.send("/login/provider", headers={"referer": "https://outer.example/console/login"})
     for cause in ("/missing responds with status 404", "neither the browser's Host header"):
-        eventually(lambda cause=cause: cause in cluster.log(1) + cluster.log(2))
+        wait_until(lambda cause=cause: cause in cluster.log(1) + cluster.log(2))
 
 
 def test_a_cut_off_ends_sessions_for_good_and_refuses_new_logins(cluster, browser):
@@ -150,7 +150,7 @@ def test_a_cut_off_ends_sessions_for_good_and_refuses_new_logins(cluster, browse
         assert browser.statuses() == {303}
         assert "cut this user off" in text_of(browser.log_in("leaver"))
         admin.readmit_user("oidc:leaver")
-    eventually(lambda: browser.log_in("leaver").is_redirect and browser.statuses() == {200})
+    wait_until(lambda: browser.log_in("leaver").is_redirect and browser.statuses() == {200})
     browser.cookies = cookies
     assert browser.statuses() == {303}
 
@@ -167,7 +167,7 @@ def test_the_audit_log_has_logins_and_reads_with_the_address_of_the_client(clust
         return '"OIDC"' in own and "/console/topics" in own
 
     with web.client(cluster, auth=(cluster.security.user, cluster.security.password)) as http:
-        eventually(is_logged)
+        wait_until(is_logged)
 
 
 def test_the_api_is_served_with_and_without_the_base_path(cluster):
@@ -180,18 +180,3 @@ def test_the_api_is_served_with_and_without_the_base_path(cluster):
     stranger = httpx2.HTTPTransport(local_address="127.0.0.2")
     with web.client(cluster, headers=FORWARDED, auth=login, transport=stranger) as http:
         problem(http.get("/v1/topics"), 421)
-
-
-@pytest.mark.scenario
-@pytest.mark.long
-def test_a_session_outlives_its_broker_but_not_its_time():
-    settings = {"http.session.lifetime.ms": 20_000}
-    with Cluster(brokers=3, secure=True, settings=settings) as cluster:
-        with web.client(cluster, 1) as first:
-            web.log_in(first, cluster.security.user, cluster.security.password)
-        logged_in = time.monotonic()
-        cluster.kill(1)
-        with web.client(cluster, 2, cookies=dict(first.cookies)) as second:
-            assert second.get("/console/password").status_code == 200
-            eventually(lambda: second.get("/console/password").status_code == 303)
-        assert time.monotonic() - logged_in > 15

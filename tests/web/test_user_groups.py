@@ -8,7 +8,8 @@ from ottla.core.acls import AclPermission
 from ottla.testing import Cluster
 from tests.support import web
 from tests.support.identity_provider import AUDIENCE, ISSUER, IdentityProvider
-from tests.support.web import eventually, ok, problem
+from tests.support.waiting import wait_until
+from tests.support.web import ok, problem
 
 PROVIDER = IdentityProvider()
 STAFF, INTERNS = "/firm/staff", "CN=Summer Interns,O=Firm"
@@ -47,7 +48,7 @@ def test_two_tokens_of_one_user_have_the_rights_of_their_own_groups(cluster):
 
     staff, intern, outsider = bearer(STAFF), bearer(STAFF, INTERNS), bearer()
     with web.client(cluster) as http:
-        eventually(lambda: http.get("/v1/topics/pay", headers=staff).is_success)
+        wait_until(lambda: http.get("/v1/topics/pay", headers=staff).is_success)
         for index in range(2):
             path = f"/v1/topics/pay/records?partition={index}"
             problem(http.get("/v1/topics/pay", headers=outsider), 403)

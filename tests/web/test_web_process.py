@@ -12,7 +12,8 @@ from broker.http.site import messages, process
 from broker.http.site.problems import Problem
 from ottla.testing import Cluster
 from tests.support import web
-from tests.support.web import eventually, log_in, ok
+from tests.support.waiting import async_wait_until, wait_until
+from tests.support.web import log_in, ok
 
 
 def children(pid):
@@ -41,11 +42,11 @@ def test_a_node_serves_on_without_its_web_process_and_starts_it_again():
                     stream.read()
             assert [one["value"] for one in web.read_all(api, "t")] == ["kept"]
         assert console.get("/console/topics").status_code == 200  # the session is the node's
-        eventually(lambda: "the web process has ended" in cluster.log(1))
+        wait_until(lambda: "the web process has ended" in cluster.log(1))
         web.check_no_errors(cluster)
         (second,) = children(cluster.pid(1))
         cluster.kill(1)
-        eventually(lambda: second not in children(None))
+        wait_until(lambda: second not in children(None))
 
 
 def openapi_of(web_process):
@@ -102,7 +103,6 @@ def test_a_node_says_that_an_upgrade_has_replaced_its_files(monkeypatch, caplog)
     async def story(web_process):
         with pytest.raises(Problem, match="has ended"):
             await openapi_of(web_process)
-        while "restart the node" not in caplog.text:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await async_wait_until(lambda: "restart the node" in caplog.text)
 
     with_process(story)

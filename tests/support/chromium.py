@@ -1,0 +1,17 @@
+"""What the tests in headless Chromium share."""
+
+FLAGS = ("gpu", "quic", "background-networking", "component-update", "sync")
+
+
+def check_usable(page):
+    """axe finds nothing for screen readers or contrast, and nothing is wider than the screen."""
+    from axe_playwright_python.sync_playwright import Axe
+
+    if page.evaluate("window.axe === undefined"):
+        page.evaluate(Axe().axe_script + "; null")
+    found = page.evaluate(
+        """async () => (await axe.run({resultTypes: ["violations"]}))
+            .violations.map(one => [one.id, one.nodes[0].html])"""
+    )
+    assert found == [], found
+    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
