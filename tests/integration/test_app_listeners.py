@@ -7,7 +7,8 @@ import asyncio
 import pytest
 
 from ottla.testing import Cluster, ErrorCode
-from tests.support.app_stories import BROKER_SETTINGS, STORIES, Scene, run_selected, until
+from tests.support.app_stories import BROKER_SETTINGS, STORIES, Scene, run_selected
+from tests.support.waiting import async_wait_until
 
 
 @pytest.fixture(scope="module")
@@ -37,9 +38,9 @@ def test_no_offset_is_committed_before_its_answer_is_acknowledged(cluster, exact
         fault = cluster.fail("Produce", ErrorCode.TOPIC_AUTHORIZATION_FAILED, times=1000)
         async with app:
             with fault:
-                await until(lambda: fault.hits >= 2)
+                await async_wait_until(lambda: fault.hits >= 2, pause_seconds=0.05)
                 assert scene.committed() < 0
-            await until(lambda: scene.committed() == 3)
+            await async_wait_until(lambda: scene.committed() == 3, pause_seconds=0.05)
 
     asyncio.run(run())
     assert scene.numbers(scene.out) == [0, 1, 2]
@@ -60,12 +61,12 @@ def test_transactions_continue_after_every_broker_was_down(exactly_once):
 
         async def run():
             async with app:
-                await until(lambda: scene.committed() == 2)
+                await async_wait_until(lambda: scene.committed() == 2, pause_seconds=0.05)
                 cluster.kill(1)
                 await asyncio.to_thread(cluster.start, 1)
                 await app.send(scene.name, b"undecodable too", key="k")
                 await app.send(scene.name, 1, key="k")
-                await until(lambda: scene.committed() == 4)
+                await async_wait_until(lambda: scene.committed() == 4, pause_seconds=0.05)
 
         asyncio.run(run())
         assert scene.numbers(scene.out) == seen == [0, 1]

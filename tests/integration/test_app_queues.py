@@ -21,8 +21,9 @@ from ottla.client import Admin, Producer
 from ottla.core.errors import ConfigError
 from ottla.dead_letters.headers import EXCEPTION_MESSAGE, ORIGINAL_OFFSET, ORIGINAL_TOPIC
 from ottla.testing import Cluster
-from tests.support.queue_commands import SECONDS_MAX, eventually, ottla
+from tests.support.queue_commands import ottla
 from tests.support.schema_registry import local_registry
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 SETTINGS = {
     "group.share.min.heartbeat.interval.ms": 100,
@@ -78,7 +79,7 @@ class Scene:
         return {one.value().decode() for one in self.read(topic)}
 
     def expect(self, topic: str, values) -> None:
-        eventually(lambda: self.values(topic), set(map(str, values)))
+        wait_until(lambda: self.values(topic) == set(map(str, values)), lambda: self.values(topic))
 
     def lag(self) -> list[int]:
         shown = ottla(self.bootstrap, f"group describe {self.name} --json").json
@@ -155,12 +156,12 @@ def test_a_call_that_outlasts_its_lock_is_not_repeated_and_its_batch_moves_on(cl
         return job
 
     with scene.running():
-        eventually(lambda: "its lock" in str(scene.app.problems()), True)
-        eventually(lambda: len(scene.values(f"{scene.name}.{scene.name}.retry")) >= 19, True)
+        wait_until(lambda: "its lock" in str(scene.app.problems()))
+        wait_until(lambda: len(scene.values(f"{scene.name}.{scene.name}.retry")) >= 19)
         time.sleep(0.5)
         may_end.set()
         scene.expect(scene.out, range(20))
-        eventually(scene.lag, [0])
+        wait_until(lambda: scene.lag() == [0], scene.lag)
     assert sorted(calls) == list(range(20))
 
 
@@ -179,11 +180,11 @@ def test_workers_share_a_partition_and_accept_only_after_the_answer_or_dead_lett
             cluster.fail("Produce", "NOT_ENOUGH_REPLICAS", topic=scene.dlt) as letters,
         ):
             scene.send([0])
-            eventually(lambda: together.n_waiting, 1)
+            wait_until(lambda: together.n_waiting == 1)
             scene.send([1])
-            eventually(lambda: min(answers.hits, letters.hits) > 1, True)
+            wait_until(lambda: min(answers.hits, letters.hits) > 1)
             assert scene.lag() == [2]
-        eventually(scene.lag, [0])
+        wait_until(lambda: scene.lag() == [0], scene.lag)
     assert (scene.values(scene.out), scene.values(scene.dlt)) == ({"1"}, {"0"})
 
 
@@ -202,9 +203,9 @@ def test_a_listener_waits_for_the_schema_registry(cluster, queue):
         asyncio.run(sender.stop())
         registry.failure, registry.requests = (503, {}), 0
         with scene.running():
-            eventually(lambda: registry.requests >= 2, True)
+            wait_until(lambda: registry.requests >= 2)
             registry.failure = None
-            eventually(lambda: len(scene.values(scene.out)), 1)
+            wait_until(lambda: len(scene.values(scene.out)) == 1)
     assert scene.values(scene.out).pop().replace(" ", "") == '\0\0\0\0\2{"id":7}'
     assert scene.read(scene.dlt) == []
 
@@ -250,12 +251,12 @@ def test_no_record_is_lost_when_a_broker_is_killed(cluster, monkeypatch):
         return job.value
 
     with scene.running():
-        eventually(lambda: len(calls) > 30, True)
+        wait_until(lambda: len(calls) > 30)
         cluster.kill(cluster.leader(scene.name, calls[30]))
         killed.set()
         scene.expect(scene.out, range(200))
-        eventually(scene.lag, [0, 0, 0])
+        wait_until(lambda: scene.lag() == [0, 0, 0], scene.lag)
         assert scene.read(scene.dlt) == []
-        eventually(scene.app.problems, [])
+        wait_until(lambda: scene.app.problems() == [], scene.app.problems)
         cluster.kill_all()
-        eventually(lambda: "no broker responds" in str(scene.app.problems()), True)
+        wait_until(lambda: "no broker responds" in str(scene.app.problems()))

@@ -11,7 +11,8 @@ from ottla.client.admin import Admin
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
-from tests.support.app_stories import Scene, until
+from tests.support.app_stories import Scene
+from tests.support.waiting import async_wait_until
 
 ALICE = {"sasl.username": "alice", "sasl.password": "a long password"}
 
@@ -57,7 +58,7 @@ def test_without_transactions_dead_letters_are_written_with_a_warning(cluster, c
 
     async def run():
         async with app:
-            await until(lambda: seen)
+            await async_wait_until(lambda: seen, pause_seconds=0.05)
 
     asyncio.run(run())
     assert [letter.value() for letter in scene.read(scene.dlt)] == [b"poison"]

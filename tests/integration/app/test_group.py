@@ -15,7 +15,8 @@ from ottla.app.engine.bookmark import Bookmark
 from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
-from tests.support.app_stories import BROKER_SETTINGS, Scene, until
+from tests.support.app_stories import BROKER_SETTINGS, Scene
+from tests.support.waiting import async_wait_until, attempts
 
 LATEST = {"auto.offset.reset": "latest"}
 QUICK = {"heartbeat.interval.ms": 200}
@@ -79,7 +80,7 @@ async def slow_handover(scene, config, **options):
     await apps[0].start()
     for n in range(4):
         await apps[0].send(scene.name, n, key="k", partition=n % 2)
-    await until(lambda: len(calls) == 2)
+    await async_wait_until(lambda: len(calls) == 2, pause_seconds=0.05)
     return apps, calls, paid, gate
 
 
@@ -92,15 +93,19 @@ async def slow_handover(scene, config, **options):
 async def a_slow_call_delays_only_its_partition(scene, admin, config, **options):
     (first, second), calls, paid, gate = await slow_handover(scene, config, **options)
     async with second:
-        await until(lambda: f"the handover of {scene.name}-" in "".join(second.problems()))
-        async with asyncio.timeout(60):
-            while not {(0, 1), (1, 1)} <= paid:
-                for partition in (0, 1):
-                    await first.send(f"{scene.name}.fast", 1, partition=partition)
-                await asyncio.sleep(0.2)
+        await async_wait_until(
+            lambda: f"the handover of {scene.name}-" in "".join(second.problems()),
+            pause_seconds=0.05,
+        )
+        for _ in attempts("records of both fast partitions", pause_seconds=0):
+            if {(0, 1), (1, 1)} <= paid:
+                break
+            for partition in (0, 1):
+                await first.send(f"{scene.name}.fast", 1, partition=partition)
+            await asyncio.sleep(0.2)
         assert sorted(calls) == [(0, 0), (0, 1)]
         gate.set()
-        await until(lambda: len(calls) >= 4 and second.healthy())
+        await async_wait_until(lambda: len(calls) >= 4 and second.healthy(), pause_seconds=0.05)
         assert await first.stop()
     assert sorted(n for _, n in calls) == [0, 1, 2, 3]
     assert sorted(scene.numbers(scene.out), key=lambda n: n % 2) == [0, 2, 1, 3]
@@ -111,9 +116,11 @@ async def the_next_owner_repeats_a_call_that_a_stop_gave_up(scene, admin):
     (first, second), calls, _, _ = await slow_handover(scene, QUICK, exactly_once=True)
     stop = asyncio.create_task(first.stop(timeout=120))
     async with second:
-        await until(lambda: "the handover of" in "".join(second.problems()))
+        await async_wait_until(
+            lambda: "the handover of" in "".join(second.problems()), pause_seconds=0.05
+        )
         stop.cancel()
-        await until(lambda: len(calls) == 6)
+        await async_wait_until(lambda: len(calls) == 6, pause_seconds=0.05)
     assert sorted(scene.numbers(scene.out), key=lambda n: n % 2) == [0, 2, 1, 3]
 
 
@@ -129,14 +136,14 @@ async def latest_skips_only_what_precedes_the_first_start(scene, admin):
 
     async with app:
         await app.send(scene.name, 0, partition=0)
-        await until(lambda: failed)
+        await async_wait_until(lambda: failed, pause_seconds=0.05)
         assert len(admin.committed_offsets(scene.name)) == 2  # a kill would lose nothing
     admin.create_partitions(scene.name, 3)
     app, seen = collecting(scene, LATEST)
     for partition in (1, 2):
         await app.send(scene.name, partition, partition=partition)
     async with app:
-        await until(lambda: len(seen) >= 3)
+        await async_wait_until(lambda: len(seen) >= 3, pause_seconds=0.05)
     assert (failed, sorted(seen)) == ([0], [0, 1, 2])
 
 
@@ -151,11 +158,11 @@ async def a_new_topic_of_the_same_name_is_read_whole(scene, admin, count, config
     async with app:
         # Not with `app.send`: a live producer creates a deleted topic again, as with Kafka.
         scene.write((None, -1 - n) for n in range(10))
-        await until(lambda: scene.committed() == 10)
+        await async_wait_until(lambda: scene.committed() == 10, pause_seconds=0.05)
         admin.delete_topics([scene.name])
         scene.out += "2"
         scene.fill(("k", n) for n in range(count))
-        await until(lambda: len(seen) >= 10 + count)
+        await async_wait_until(lambda: len(seen) >= 10 + count, pause_seconds=0.05)
     assert (seen[10:], scene.committed()) == (list(range(count)), count)
 
 
@@ -170,13 +177,13 @@ async def a_position_in_a_deleted_topic_is_not_committed_to_the_new_one(scene, a
         await gate.wait()
 
     async with app:
-        await until(lambda: seen)
+        await async_wait_until(lambda: seen, pause_seconds=0.05)
         await asyncio.sleep(2)  # the consumer pauses, so no fetch shows that the topic is gone
         admin.delete_topics([scene.name])
         scene.out += "2"
         scene.fill(("k", n) for n in range(3_000))
         gate.set()
-        await until(lambda: 2_999 in seen)
+        await async_wait_until(lambda: 2_999 in seen, pause_seconds=0.05)
     assert [n for n in seen if n >= 0] == list(range(3_000))
 
 
@@ -187,7 +194,7 @@ async def a_listener_creates_its_topic_only_at_the_start(scene, admin):
 
     app, _ = collecting(scene, {"topic.metadata.refresh.interval.ms": 200})
     async with app:
-        await until(exists)
+        await async_wait_until(exists, pause_seconds=0.05)
         admin.delete_topics([scene.name])
         await asyncio.sleep(5)
         assert not exists()
@@ -201,13 +208,13 @@ async def a_pattern_finds_new_topics_but_not_dead_letters(scene, admin):
         await app.send(f"{scene.name}.other", -1)
         await app.send(f"{scene.name}.a", b"poison")
         await app.send(f"{scene.name}.a", 1)
-        await until(lambda: seen)
+        await async_wait_until(lambda: seen, pause_seconds=0.05)
         await app.send(f"{scene.name}.a.dlt", -2)
         await app.send(f"{scene.name}.b", 2)
-        await until(lambda: 2 in seen)
+        await async_wait_until(lambda: 2 in seen, pause_seconds=0.05)
     await app.send(f"{scene.name}.c", 3)
     async with app:
-        await until(lambda: 3 in seen)
+        await async_wait_until(lambda: 3 in seen, pause_seconds=0.05)
     assert seen == [1, 2, 3]
 
 
@@ -226,13 +233,16 @@ async def members_in_conflict_get_advice(scene, admin, configs, advice):
     scene.fill([("k", 1)])
     (first, seen), (second, _) = (collecting(scene, config) for config in configs)
     async with first:
-        await until(lambda: seen)
+        await async_wait_until(lambda: seen, pause_seconds=0.05)
         refusal = ""
         try:
             await second.start()
         except OttlaError as error:
             refusal = str(error)
-        await until(lambda: advice in "".join([refusal, *first.problems(), *second.problems()]))
+        await async_wait_until(
+            lambda: advice in "".join([refusal, *first.problems(), *second.problems()]),
+            pause_seconds=0.05,
+        )
         await second.stop()
 
 

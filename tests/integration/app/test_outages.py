@@ -12,7 +12,8 @@ from prometheus_client import REGISTRY
 
 from ottla.app import Record
 from ottla.testing import Cluster
-from tests.support.app_stories import Scene, assert_complete_and_in_key_order, until
+from tests.support.app_stories import Scene, assert_complete_and_in_key_order
+from tests.support.waiting import async_wait_until
 
 
 def gauge(scene, name):
@@ -33,12 +34,14 @@ async def an_outage_makes_no_dead_letter(scene, keys=20, error=RuntimeError, **o
 
     app.listener(scene.name, **{"retry": [0], **options})(handle)
     async with app:
-        await until(lambda: "the database is down" in "".join(app.problems()))
+        await async_wait_until(
+            lambda: "the database is down" in "".join(app.problems()), pause_seconds=0.05
+        )
         assert gauge(scene, "outage") == 1
         assert len(calls) < 50
         is_down = False
-        await until(lambda: len(seen) == 99)
-        await until(lambda: dead_letters(scene) and app.healthy())
+        await async_wait_until(lambda: len(seen) == 99, pause_seconds=0.05)
+        await async_wait_until(lambda: dead_letters(scene) and app.healthy(), pause_seconds=0.05)
         assert gauge(scene, "outage") == 0
     assert scene.numbers(scene.dlt) == [50]
     if not options.get("queue"):
@@ -61,11 +64,11 @@ async def a_pause_stops_after_the_current_call(scene, count=3_000, **options):
             app.pause(handle)
 
     async with app:
-        await until(lambda: gauge(scene, "paused"))
+        await async_wait_until(lambda: gauge(scene, "paused"), pause_seconds=0.05)
         await asyncio.sleep(0.5)
         assert (len(seen), app.problems()) == (count // 2, [])
         app.resume(handle)
-        await until(lambda: len(seen) >= count)
+        await async_wait_until(lambda: len(seen) >= count, pause_seconds=0.05)
     assert_complete_and_in_key_order(sorted(seen) if options else seen, count, 7)
 
 
@@ -79,7 +82,7 @@ async def a_rate_limits_all_workers_together(scene, **options):
 
     began_at = time.monotonic()
     async with app:
-        await until(lambda: len(times) == 20)
+        await async_wait_until(lambda: len(times) == 20, pause_seconds=0.05)
     assert times[-1] - began_at > 0.85
     assert times[-1] - times[0] > 0.3
 
@@ -95,7 +98,7 @@ async def a_retry_holds_its_whole_partition(scene):
         seen.append(record.value)
 
     async with app:
-        await until(lambda: len(seen) == 30)
+        await async_wait_until(lambda: len(seen) == 30, pause_seconds=0.05)
     assert seen == list(range(30))
 
 
@@ -111,7 +114,7 @@ async def a_batch_waits_until_it_is_full(scene):
         for n in (1, 2):
             await asyncio.sleep(0.3)
             await app.send(scene.name, n)
-        await until(lambda: batches)
+        await async_wait_until(lambda: batches, pause_seconds=0.05)
     assert batches == [[0, 1, 2]]
 
 
@@ -127,9 +130,9 @@ async def ignored_records_do_not_end_an_outage(scene, **options):
         seen.append(n)
 
     async with app:
-        await until(lambda: "outage" in "".join(app.problems()))
+        await async_wait_until(lambda: "outage" in "".join(app.problems()), pause_seconds=0.05)
         is_down = False
-        await until(lambda: len(seen) == 10)
+        await async_wait_until(lambda: len(seen) == 10, pause_seconds=0.05)
 
 
 STORIES = {

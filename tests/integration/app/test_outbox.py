@@ -6,10 +6,8 @@ import sqlite3
 import subprocess
 import sys
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
-from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
@@ -21,7 +19,9 @@ from ottla.app.relay.publisher import Publisher
 from ottla.app.relay.tables import INSERT, NewEvent, Tables
 from ottla.client import Admin
 from ottla.testing import Cluster
+from tests.support.paths import ROOT
 from tests.support.postgres import PG_CTL, Postgres
+from tests.support.waiting import wait_until
 
 TABLES = """
 CREATE TABLE ottla_outbox (
@@ -91,13 +91,6 @@ def shop(cluster, tmp_path):
     shop = Shop(cluster, tmp_path / "shop.db")
     yield shop
     shop.app._unlink()
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 def test_events_that_were_sent_but_not_deleted_are_not_sent_again(shop):
@@ -215,7 +208,7 @@ def test_django_and_sqlalchemy_survive_dropped_connections_and_send_what_commits
         topics = [cluster.fresh_topic(partitions=1) for _ in range(3)]
         return subprocess.run(
             [sys.executable, "-m", f"tests.support.{library}_checks", str(tmp_path), *topics],
-            cwd=Path(__file__).parents[3],
+            cwd=ROOT,
             env={**os.environ, **database.environment, "OTTLA_BOOTSTRAP": cluster.bootstrap},
             capture_output=True,
             text=True,

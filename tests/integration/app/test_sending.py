@@ -1,9 +1,7 @@
 """Sends in transactions, from threads, and in unusual processes, on one node."""
 
 import asyncio
-import os
 import queue
-import subprocess
 import sys
 import threading
 import time
@@ -11,45 +9,19 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
+import freezegun
 import pytest
-from confluent_kafka import Consumer, KafkaError, TopicPartition
 
 from ottla.app import App, Record, SendError
-from ottla.app.engine.batch_producer import BatchProducer
-from ottla.app.transactions import CommitUnknown
 from ottla.testing import Cluster
 from tests.support import app_surroundings
-
-SLOW = ["child_of_listeners", "children_in_transaction", "gevent_later"]
+from tests.support.app_sending import SLOW_SURROUNDINGS, check_surroundings, committed, values
 
 
 @pytest.fixture(scope="module")
 def cluster():
     with Cluster(1) as cluster:
         yield cluster
-
-
-def committed(cluster, topic, count):
-    """All committed records of a topic, once it has at least `count`."""
-    settings = {"group.id": "reader", "enable.partition.eof": True, "fetch.wait.max.ms": 20}
-    consumer = Consumer({"bootstrap.servers": cluster.bootstrap, **settings})
-    partitions = consumer.list_topics(topic, 30).topics[topic].partitions
-    consumer.assign([TopicPartition(topic, index, 0) for index in partitions])
-    records, ended, deadline = [], set(), time.monotonic() + 30
-    while (len(ended) < len(partitions) or len(records) < count) and time.monotonic() < deadline:
-        if (record := consumer.poll(0.1)) is None:
-            continue
-        if record.error() is None:
-            records.append(record)
-            ended.discard(record.partition())
-        elif record.error().code() == KafkaError._PARTITION_EOF:
-            ended.add(record.partition())
-    consumer.close()
-    return records
-
-
-def values(cluster, topic, count):
-    return [record.value().decode() for record in committed(cluster, topic, count)]
 
 
 def test_concurrent_transactions_are_independent_and_keep_keys_and_timestamps(cluster):
@@ -83,35 +55,7 @@ def test_concurrent_transactions_are_independent_and_keep_keys_and_timestamps(cl
     }
 
 
-@pytest.mark.scenario
-@pytest.mark.long
-def test_a_commit_without_a_response_is_unknown_and_the_next_one_works(cluster, monkeypatch):
-    app, commit = App("frozen", bootstrap=cluster.bootstrap), BatchProducer.commit_records
-
-    def freeze_and_commit(producer):
-        cluster.pause(cluster.node_ids[0])
-        producer._abandoned.ends_at = 0
-        commit(producer)
-
-    def send_two(value):
-        with app.transaction():
-            app.send_sync("frozen", value, key=1)
-            app.send_sync("frozen", value, key=1)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(BatchProducer, "commit_records", freeze_and_commit)
-        try:
-            with pytest.raises(CommitUnknown):
-                send_two("unknown")
-        finally:
-            cluster.resume(cluster.node_ids[0])
-    send_two("next")
-    asyncio.run(app.stop())
-    assert values(cluster, "frozen", 2) in (["next"] * 2, ["unknown"] * 2 + ["next"] * 2)
-
-
 def test_only_the_last_attempt_commits_what_its_threads_sent_even_with_frozen_time(cluster):
-    freezegun = pytest.importorskip("freezegun")
     app, days = App("payouts"), []
 
     @app.listener("orders", exactly_once=True, retry=[0.05, 0.05])
@@ -152,24 +96,7 @@ def test_a_send_from_a_callback_of_the_producer_fails_at_once(cluster):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="forking threads is safe only on Linux")
 @pytest.mark.parametrize(
-    "name",
-    [
-        pytest.param(name, marks=[pytest.mark.scenario, pytest.mark.long] * (name in SLOW))
-        for name in app_surroundings.EXPECTED
-    ],
+    "name", [name for name in app_surroundings.EXPECTED if name not in SLOW_SURROUNDINGS]
 )
 def test_sends_work_or_are_refused_in_unusual_processes(cluster, name):
-    if "gevent" in name:
-        pytest.importorskip("gevent")
-    result = subprocess.run(
-        [sys.executable, app_surroundings.__file__, name],
-        env={**os.environ, "OTTLA_BOOTSTRAP": cluster.bootstrap},
-        capture_output=True,
-        text=True,
-        timeout=120,
-    )
-    assert result.returncode == 0, result.stderr
-    # gevent logs a KeyError when a thread ends that began before the patch.
-    assert name == "gevent_later" or "Traceback" not in result.stderr
-    expected = app_surroundings.EXPECTED[name]
-    assert values(cluster, name, len(expected)) == expected
+    check_surroundings(cluster, name)

@@ -13,21 +13,24 @@ from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from ottla.client import Admin
 from ottla.testing import Cluster
+from tests.support.paths import ROOT
 from tests.support.postgres import PG_CTL, Postgres
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.scenario, pytest.mark.needs(PG_CTL)]
 
-DOCS = Path(__file__).parents[3] / "docs"
+DOCS = ROOT / "docs"
 ACCOUNTS = 12
 OUTAGE_SECONDS = 5  # all retries of the services last 1.5 s
 SECONDS_MAX = 150
+PATIENCE = {"seconds_max": SECONDS_MAX, "pause_seconds": 0.2}
+"""Many processes start at once, and most conditions run a query."""
 
 
 class Service:
@@ -65,13 +68,6 @@ class Service:
             print(process.log, process.log.read_text()[-4000:])  # noqa: T201
 
 
-def wait_until(condition, what):
-    deadline = time.monotonic() + SECONDS_MAX
-    while not condition():
-        assert time.monotonic() < deadline, f"waited too long until {what}"
-        time.sleep(0.2)
-
-
 @contextmanager
 def load(cluster):
     """Sends payments during the block. Yields the good ones by account, and the poison ones.
@@ -101,7 +97,9 @@ def load(cluster):
         try:
             yield good, poison
             ending.set()
-            wait_until(lambda: {*dead_letters(cluster)} >= {*poison}, "all poison is set aside")
+            wait_until(
+                lambda: {*dead_letters(cluster)} >= {*poison}, "all poison is set aside", **PATIENCE
+            )
         finally:
             done.set()
         sending.result()
@@ -134,7 +132,7 @@ def pay_by_http(instance, payment):
     def address():
         return re.search(r"http://127\.0\.0\.1:\d+", instance.log.read_text())
 
-    wait_until(address, "the web server listens")
+    wait_until(address, "the web server listens", **PATIENCE)
     headers = {"Content-Type": "application/json"}
     request = urllib.request.Request(
         f"{address()[0]}/payments", json.dumps(payment).encode(), headers
@@ -159,7 +157,9 @@ def story(page, folder, rounds):
 
         def progress():
             before = count("bank_booking")
-            wait_until(lambda: count("bank_booking") > before + 10, "payments are booked")
+            wait_until(
+                lambda: count("bank_booking") > before + 10, "payments are booked", **PATIENCE
+            )
 
         def runs(instance):
             return re.search("is running|startup complete", instance.log.read_text())
@@ -168,7 +168,7 @@ def story(page, folder, rounds):
             return database.query("SELECT 1 FROM ottla_outbox_relay WHERE owner <> ''")
 
         running = [service.start(), service.start()]
-        wait_until(lambda: all(map(runs, running)), "the first instances run")
+        wait_until(lambda: all(map(runs, running)), "the first instances run", **PATIENCE)
         with load(cluster) as (good, poison):
             if page == "fastapi":
                 pay_by_http(running[0], {"id": 0, "account": "web", "cents": 1})
@@ -185,13 +185,13 @@ def story(page, folder, rounds):
                 progress()
 
                 for leaving, successor in zip(old, running, strict=True):
-                    wait_until(partial(runs, successor), "a new instance runs")
+                    wait_until(partial(runs, successor), "a new instance runs", **PATIENCE)
                     leaving.terminate()
                     # uvicorn ends by repeating the signal
                     assert leaving.wait(SECONDS_MAX) in (0, -signal.SIGTERM)
                     progress()
 
-                wait_until(has_relay, "a new instance relays")
+                wait_until(has_relay, "a new instance relays", **PATIENCE)
                 progress()
                 for killed in running:  # one of them is the relay
                     killed.kill()
@@ -208,19 +208,25 @@ def story(page, folder, rounds):
             is_booked = count("bank_booking") == sum(map(len, good.values()))
             return is_booked and dead == set(poison) and not count("ottla_outbox")
 
-        wait_until(is_finished, "each payment is booked and announced, or a dead letter")
+        wait_until(
+            is_finished, "each payment is booked and announced, or a dead letter", **PATIENCE
+        )
         rows, events = defaultdict(list), defaultdict(list)
         for account, id in database.query("SELECT account, payment FROM bank_booking ORDER BY id"):
             rows[account].append(id)
         assert rows == good
-        wait_until(lambda: len(committed(cluster, "balances")) >= count("bank_booking"), "events")
+        wait_until(
+            lambda: len(committed(cluster, "balances")) >= count("bank_booking"),
+            "events",
+            **PATIENCE,
+        )
         for account, event in committed(cluster, "balances"):
             events[account].append((event["balance"], event["payment"]))
         assert events == {account: list(enumerate(ids, 1)) for account, ids in rows.items()}
         assert dead_letters(cluster) == poison
 
 
-@pytest.mark.parametrize("rounds", [1, pytest.param(2, marks=pytest.mark.long)])
+@pytest.mark.parametrize("rounds", [1, 2])
 def test_services_survive_outages_deployments_and_kills(tmp_path, rounds):
     with ThreadPoolExecutor() as pool:  # most of a story is waiting
         stories = [pool.submit(story, one, tmp_path / one, rounds) for one in ("django", "fastapi")]

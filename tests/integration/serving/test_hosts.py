@@ -70,12 +70,7 @@ ENDINGS = {
 }
 
 
-LONG = [pytest.mark.scenario, pytest.mark.long]
-
-
-@pytest.mark.parametrize(
-    "names", ["command server handler task", pytest.param("message block thread", marks=LONG)]
-)
+@pytest.mark.parametrize("names", ["command server handler task", "message block thread"])
 def test_a_program_ends_itself_cleanly_and_writes_no_dead_letter(cluster, names):
     def end(name):
         kind, action, host, *_ = ENDINGS[name]

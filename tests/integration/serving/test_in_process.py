@@ -22,8 +22,8 @@ from starlette.testclient import TestClient
 from ottla.app import Answer, App, Avro, Record
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
-from tests.support.queue_commands import eventually
 from tests.support.schema_registry import local_registry
+from tests.support.waiting import wait_until
 
 TRACE_ID = 0xABC
 TRACEPARENT = {"traceparent": f"00-{TRACE_ID:032x}-{7:016x}-01"}
@@ -55,13 +55,13 @@ def test_one_app_serves_many_tests_with_or_without_a_reset(cluster, options):
     for parts in (1, 2, 4):
         with app.on(cluster) as run:
             run.send("orders", Order(parts), key="alice")
-            run.wait()
-            invoice = run.next("invoices")
+            run.wait(timeout=60)
+            invoice = run.next("invoices", timeout=60)
         assert (invoice.key, invoice.value) == ("alice", Invoice(100 // parts))
         if parts == 2:
             cluster.reset()
     with pytest.raises(OttlaError, match="has stopped"):
-        run.next("invoices")
+        run.next("invoices", timeout=60)
 
 
 def test_failures_appear_as_dead_letters_and_in_the_metrics(cluster):
@@ -75,11 +75,11 @@ def test_failures_appear_as_dead_letters_and_in_the_metrics(cluster):
         sent = run.send("orders", Order(0), key="bob")
         run.send("orders", b"{", key="bob")
         run.send("orders", Order(5), key="bob")
-        letter = run.dead_letter("orders")
-        assert run.dead_letter("orders.dlt").value == b"{"
-        assert run.next("invoices", dict).value == {"cents": 20}
+        letter = run.dead_letter("orders", timeout=60)
+        assert run.dead_letter("orders.dlt", timeout=60).value == b"{"
+        assert run.next("invoices", dict, timeout=60).value == {"cents": 20}
         with pytest.raises(OttlaError, match="orders.dlt"):
-            run.dead_letter("order")
+            run.dead_letter("order", timeout=60)
 
     assert (letter.key, letter.failure.offset) == ("bob", sent.offset)
     assert letter.failure.exception == "ZeroDivisionError"
@@ -103,7 +103,7 @@ def test_a_time_out_reports_the_failures_and_the_line_where_a_handler_waits(clus
         run.send("orders", Order(0), key="fails")
         run.send("orders", Order(1), key="passes")
         run.send("slow", "x")
-        run.next("invoices")
+        run.next("invoices", timeout=60)
         assert began.wait(60)
         with pytest.raises(TimeoutError) as raised:
             run.next("invoices", timeout=0.05)
@@ -138,9 +138,9 @@ def test_a_run_uses_the_formats_of_the_listener(cluster):
 
         with app.on(cluster) as run:
             run.send("orders", Order(7))
-            assert run.next("invoices").value == Invoice(7)
+            assert run.next("invoices", timeout=60).value == Invoice(7)
             with pytest.raises(OttlaError, match="topic orders, partition 0, offset 0"):
-                run.next("orders", dict)
+                run.next("orders", dict, timeout=60)
 
 
 def test_faults_reach_the_app_and_spare_the_test(cluster):
@@ -148,7 +148,7 @@ def test_faults_reach_the_app_and_spare_the_test(cluster):
         with cluster.fail("Produce", "NOT_ENOUGH_REPLICAS") as fault:
             run.send("orders", Order(1))
             fault.wait()
-        assert run.next("invoices").value == Invoice(100)
+        assert run.next("invoices", timeout=60).value == Invoice(100)
 
 
 def test_the_identity_of_the_test_cluster_replaces_that_of_the_app(cluster, monkeypatch):
@@ -159,7 +159,7 @@ def test_the_identity_of_the_test_cluster_replaces_that_of_the_app(cluster, monk
         for one in (secure, cluster):
             with app.on(one) as run:
                 run.send("orders", Order(1))
-                assert run.next("invoices").value == Invoice(100)
+                assert run.next("invoices", timeout=60).value == Invoice(100)
     assert (app.bootstrap, app.config) == (None, config)
 
 
@@ -187,11 +187,11 @@ def test_a_web_application_starts_and_stops_the_listeners(cluster, framework):
 def test_health_turns_false_without_the_cluster_and_true_with_it(cluster):
     app = billing(config={"session.timeout.ms": 1_000, "heartbeat.interval.ms": 100})
     with app.on(cluster) as run:
-        eventually(app.healthy, True)
+        wait_until(app.healthy)
         cluster.kill(1)
-        eventually(app.healthy, False)
+        wait_until(lambda: not app.healthy())
         cluster.start(1)
-        eventually(app.healthy, True)
+        wait_until(app.healthy)
         run.send("orders", Order(1))
         assert run.next("invoices", timeout=60).value == Invoice(100)
 
@@ -215,7 +215,7 @@ def test_a_trace_continues_through_listeners_and_their_answers(cluster, spans):
 
     with app.on(cluster) as run:
         run.send("orders", Order(1), key="alice", headers={**TRACEPARENT, "baggage": "shop=7"})
-        headers = run.next("mails").headers
+        headers = run.next("mails", timeout=60).headers
 
     names = ("process orders", "send invoices", "process invoices", "send mails")
     chain = [span for name in names for span in spans(name)]
@@ -245,9 +245,9 @@ def test_the_span_of_a_batch_links_to_its_senders_and_records_a_failure(cluster,
 
     with app.on(cluster) as run:
         app.send_sync("orders", Order(1))
-        run.dead_letter("orders")
+        run.dead_letter("orders", timeout=60)
         run.send("orders", Order(2), headers={"traceparent": b"\xff", "baggage": None})
-        assert run.dead_letter("orders").failure.exception == "KeyError"
+        assert run.dead_letter("orders", timeout=60).failure.exception == "KeyError"
 
     linked, damaged = spans("process orders")
     assert [link.context.span_id for link in linked.links] == [

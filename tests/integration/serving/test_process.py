@@ -12,8 +12,8 @@ import pytest
 
 from ottla.client import Admin, Producer
 from ottla.local.ports import free_ports
-from tests.support.queue_commands import eventually
 from tests.support.shell import Terminal, User, wait_gone
+from tests.support.waiting import wait_until
 
 SOURCE = """
 import contextlib, contextvars, os, time
@@ -36,7 +36,8 @@ def work(job: str) -> None:
 """
 BLOCKS_THE_LOOP = (
     SOURCE.replace("def work", "async def work")
-    + "from ottla.app.serving import process; process.CLOSE_SECONDS_MAX = 0.1"
+    + "from ottla.app.serving import process; process.CLOSE_SECONDS_MAX = 0.1\n"
+    + "process._FROZEN_SECONDS = 600"
 )
 
 
@@ -86,7 +87,7 @@ def test_a_signal_finishes_the_record_in_hand_and_starts_no_other(start, cluster
     terminal.process.send_signal(number)
     terminal.wait_for("is stopping")
     terminal.process.terminate()  # a supervisor repeats it
-    eventually(lambda: health(url), 503)
+    wait_until(lambda: health(url) == 503)
     (tmp_path / "first").touch()
 
     assert terminal.rest() == 0, terminal.output
@@ -110,7 +111,7 @@ def test_native_code_that_keeps_the_gil_cannot_prevent_the_exit(start):
     freezes = """
 import ctypes
 from ottla.app.serving import process
-process.CLOSE_SECONDS_MAX = 1.0
+process.CLOSE_SECONDS_MAX = 3.0
 def freeze(entry):
     return "is stopping" not in entry.msg or ctypes.PyDLL(None).sleep(600)
 process.logger.addFilter(freeze)
