@@ -10,15 +10,16 @@ import json
 import os
 import subprocess
 import sys
-import time
 import urllib.parse
 import urllib.request
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
+
 OTTLA = Path(sys.executable).with_name("ottla")
 BROKERS: Final = ("broker-1", "broker-2", "broker-3")
 CONTROLLERS: Final = ("controller-1", "controller-2", "controller-3")
@@ -189,7 +190,7 @@ class Stack:
         done = self.try_docker("exec", self.container(service), "python", "-S", "-c", _READY)
         return None if done.returncode == 0 else done.stderr.strip() or "no response"
 
-    def wait_ready(self, *services: str, seconds_max: float = 60.0) -> None:
+    def wait_ready(self, *services: str) -> None:
         """Until /health/ready of each says yes: a rolling restart may go on."""
         reasons: dict[str, str | None] = {}
 
@@ -198,7 +199,7 @@ class Stack:
             return not any(reasons.values())
 
         with ThreadPoolExecutor(len(services)) as pool:
-            wait_until(lambda: f"ready: {reasons}", are_ready, seconds_max)
+            wait_until(are_ready, lambda: f"ready: {reasons}", pause_seconds=_POLL_SECONDS)
 
     def logs(self, *services: str) -> str:
         return self.compose("logs", "--no-color", "--no-log-prefix", "--tail", "60", *services)
@@ -206,16 +207,3 @@ class Stack:
 
 def _problems(output: str) -> list[str]:
     return [finding["problem"] for finding in json.loads(output)["findings"]]
-
-
-def wait_until(
-    what: str | Callable[[], str], condition: Callable[[], bool], seconds_max: float
-) -> None:
-    """Ask again and again until `condition` holds."""
-    deadline = time.monotonic() + seconds_max
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(
-                f"not within {seconds_max} s: {what if isinstance(what, str) else what()}"
-            )
-        time.sleep(_POLL_SECONDS)

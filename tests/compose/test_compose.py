@@ -16,10 +16,12 @@ import confluent_kafka
 import httpx2
 import pytest
 
-from tests.compose.stack import BROKERS, CONTROLLERS, ROOT, START, Stack, wait_until
+from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
 from tests.support import web
 from tests.support.ledger import SteadyProducer, account, read_all
+from tests.support.paths import ROOT
 from tests.support.topics import create_topic
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.compose, pytest.mark.xdist_group("stack")]
 
@@ -75,7 +77,7 @@ def test_every_broker_serves_the_console_the_http_api_and_the_registry(healthy: 
             for index in range(3):
                 place = web.ok(http.post(f"/v1/topics/by-http/records?partition={index}"))
                 assert place == {"partition": index, "offset": number}
-            web.eventually(lambda http=http: "All is well" in http.get("/console/").text)
+            wait_until(lambda http=http: "All is well" in http.get("/console/").text)
             assert "Partition 2, offset" in http.get("/console/topics/by-http/records").text
             assert http.get("/console/static/console.js").is_success
             assert http.get("/console/", headers={"host": "example.org:9404"}).status_code == 421
@@ -91,11 +93,10 @@ def test_prometheus_scrapes_every_node_and_evaluates_every_rule(healthy: Stack) 
         targets = healthy.prometheus("targets")["activeTargets"]
         return [target["health"] for target in targets] == ["up"] * 6
 
-    wait_until("all six targets are up", all_are_up, SETTLE_SECONDS)
+    wait_until(all_are_up, "all six targets are up")
     wait_until(
-        "all six nodes call themselves ready",
         lambda: healthy.asked_of_prometheus("sum(ottla_node_ready)") == 6,
-        SETTLE_SECONDS,
+        "all six nodes call themselves ready",
     )
     assert healthy.asked_of_prometheus("sum(ottla_controller_active)") == 1
     assert healthy.asked_of_prometheus('max(ottla_controller_brokers{state="active"})') == 3
@@ -107,7 +108,7 @@ def test_prometheus_scrapes_every_node_and_evaluates_every_rule(healthy: Stack) 
         found = rules()
         return bool(found) and all(rule["health"] == "ok" for rule in found)
 
-    wait_until("every rule is evaluated", are_evaluated, SETTLE_SECONDS)
+    wait_until(are_evaluated, "every rule is evaluated")
     written = re.findall(r"alert: (\w+)", (ROOT / "deploy/prometheus/alerts.yml").read_text())
     assert [rule["name"] for rule in rules()] == written
     seen = json.loads(healthy.neighbour("status", "--json", "--bootstrap", healthy.inside))
@@ -145,7 +146,7 @@ def test_outside_and_inside_read_what_the_other_wrote(healthy: Stack) -> None:
             outside.add(value.decode())
         return outside == expected
 
-    wait_until(lambda: f"all is read, not {len(outside)}", all_are_read, SETTLE_SECONDS)
+    wait_until(all_are_read, lambda: f"all is read, not {len(outside)}")
     consumer.close()
 
 
@@ -182,9 +183,8 @@ def test_a_broker_that_is_cut_off_comes_back(healthy: Stack) -> None:
         healthy.disconnect("broker-3")
         producer.wait_every_key_after(time.monotonic(), SETTLE_SECONDS)
         wait_until(
-            "broker-3 calls itself unready while it is cut off",
             lambda: healthy.unready("broker-3") is not None,
-            SETTLE_SECONDS,
+            "broker-3 calls itself unready while it is cut off",
         )
         healthy.connect("broker-3")
         healthy.wait_ready(*BROKERS)
@@ -230,7 +230,6 @@ def test_a_controller_whose_volume_is_lost_joins_as_deploy_readme_says(healthy: 
     assert {voter["node"] for voter in described["voters"]} == {101, 102, 103}
 
 
-@pytest.mark.long
 def test_the_brokers_bring_back_a_cluster_whose_controllers_lost_their_volumes(
     healthy: Stack, tmp_path: Path
 ) -> None:
@@ -255,9 +254,7 @@ def _join(stack: Stack, service: str) -> None:
     stack.docker("compose", "run", "-d", *joining, service, "--join")
     told: list[str] = []
     wait_until(
-        "the controller tells how to add it",
-        lambda: bool(told) or _ask_how_to_add(stack, told),
-        SETTLE_SECONDS,
+        lambda: bool(told) or _ask_how_to_add(stack, told), "the controller tells how to add it"
     )
     quorum = ("compose", "exec", "-T", "broker-1", "ottla", "quorum")
     stack.docker(*quorum, *told, "--bootstrap", stack.inside)

@@ -6,30 +6,19 @@ tests/integration/test_strangers.py does the same without containers, and with o
 from __future__ import annotations
 
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from ottla.client.admin import Admin
 from tests.compose.stack import BROKERS, CONTROLLERS, Stack
-from tests.support import stranger
-from tests.support.node_calls import CONTROL, RAFT, Call, calls_as, paths_offered
+from tests.support.node_calls import CONTROL, RAFT, calls_as, paths_offered
+from tests.support.stranger_container import results
 
 pytestmark = [pytest.mark.compose, pytest.mark.xdist_group("stack")]
 
 STRANGER_ID = 7
 """No node of the cluster."""
-
-
-def results(stack: Stack, calls: list[Call], **pem: str) -> list[str]:
-    """What a container gets that runs only Python and grpc."""
-    program = Path(stranger.__file__).read_text("utf-8")
-    where = ("--network", stack.network, "--entrypoint", "python")
-    asked = json.dumps({"calls": [call.as_json() for call in calls], **pem})
-    command = ("run", "--rm", "-i", *where, stack.image, "-c", program)
-    found: list[str] = json.loads(stack.docker(*command, stdin=asked, seconds_max=120))
-    return found
 
 
 def seen(stack: Stack) -> tuple[set[str], set[int], Any]:

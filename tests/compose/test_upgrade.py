@@ -13,10 +13,11 @@ from pathlib import Path
 import pytest
 
 from ottla.local.ports import free_ports
-from tests.compose.stack import BROKERS, CONTROLLERS, ROOT, START, Stack
-from tests.compose.test_strangers import results
+from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
 from tests.support.ledger import SteadyProducer, account, read_all
 from tests.support.node_calls import calls_as
+from tests.support.paths import ROOT
+from tests.support.stranger_container import results
 from tests.support.topics import create_topic
 
 pytestmark = pytest.mark.compose
@@ -57,7 +58,7 @@ def released(engine: Mapping[str, str], tmp_path: Path) -> Iterator[Stack]:
     ("way", "patience_ms"),
     [
         pytest.param(0, 120_000, id="with-pause"),
-        pytest.param(1, 30_000, id="without-pause", marks=pytest.mark.long),
+        pytest.param(1, 30_000, id="without-pause"),
     ],
 )
 def test_a_released_stack_with_its_volumes_becomes_this_one(

@@ -11,14 +11,12 @@ import pytest
 from tests.conformance.compatibility.outcomes import Key, Outcome, read_known
 from tests.conformance.compatibility.program import build, load_clients, places
 from tests.conformance.compatibility.run import TableRun, in_order
-from tests.conformance.compatibility.scenarios import SCENARIOS, SCHEMAS
+from tests.conformance.compatibility.scenarios import SCENARIOS
 from tests.support.apache_kafka import JARS_VARIABLE
 
 pytestmark = [pytest.mark.apache_kafka, pytest.mark.needs("kcat", "javac")]
 
 CLIENTS = ("confluent_kafka", "aiokafka", "kafka_python", "kcat", "java")
-SHORT = ("confluent_kafka", "java")
-"""The clients of the short form. test_four_clients.py covers the basics of the others."""
 SECONDS_MAX = 360
 LEFT_TO_THE_WHOLE_TABLE = {
     (client, scenario)
@@ -51,12 +49,7 @@ def run(request: pytest.FixtureRequest) -> Iterator[TableRun]:
         yield run
 
 
-def case_of(key: Key) -> object:
-    is_short = key[0] in SHORT and key[1] not in SCHEMAS
-    return pytest.param(key, id=name_of(key), marks=[] if is_short else [pytest.mark.long])
-
-
-@pytest.mark.parametrize("key", [case_of(key) for key in KEYS])
+@pytest.mark.parametrize("key", KEYS, ids=name_of)
 def test_a_client_does_a_scenario(run: TableRun, key: Key) -> None:
     cell = run.cells[key].result(SECONDS_MAX)
     if cell.verdict is not None:

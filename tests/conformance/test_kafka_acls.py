@@ -79,7 +79,6 @@ def test_a_wrong_range_of_addresses_is_explained(secured: SecuredCluster) -> Non
         )
 
 
-@pytest.mark.long
 def test_entries_for_subjects_are_neither_listed_nor_removed(secured: SecuredCluster) -> None:
     """Kafka's client fails on a response with a resource type that it does not know."""
 

@@ -6,7 +6,6 @@ import json
 import re
 import subprocess
 import sys
-import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,7 +15,7 @@ import pytest
 
 from ottla.testing import Cluster
 from tests.support.apache_kafka import run_tool
-from tests.support.queue_commands import eventually
+from tests.support.waiting import attempts, wait_until
 
 pytestmark = pytest.mark.apache_kafka
 
@@ -55,7 +54,7 @@ def wait_for_metadata(cluster: Cluster) -> None:
         ]
 
     latest = max(offsets())
-    eventually(lambda: min(offsets()) >= latest, True)
+    wait_until(lambda: min(offsets()) >= latest)
 
 
 def squeezed(text: str) -> list[str]:
@@ -84,7 +83,6 @@ def test_topics(cluster: Cluster) -> None:
     assert "made" not in topics("--list").split()
 
 
-@pytest.mark.long
 def test_settings(cluster: Cluster) -> None:
     def configs(*arguments: str) -> str:
         return tool(cluster, CONFIGS, *arguments)
@@ -114,7 +112,6 @@ def test_settings(cluster: Cluster) -> None:
     assert "DYNAMIC_GROUP_CONFIG:consumer.session.timeout.ms=50000" in configs("--describe", *group)
 
 
-@pytest.mark.long
 def test_quotas(cluster: Cluster) -> None:
     def configs(*arguments: str) -> str:
         return tool(cluster, CONFIGS, *arguments)
@@ -137,7 +134,6 @@ def test_quotas(cluster: Cluster) -> None:
     configs("--alter", *user, "--delete-config", "controller_mutation_rate")
 
 
-@pytest.mark.long
 def test_quotas_of_addresses(cluster: Cluster) -> None:
     def configs(*arguments: str) -> str:
         return tool(cluster, CONFIGS, *arguments)
@@ -155,7 +151,6 @@ def test_quotas_of_addresses(cluster: Cluster) -> None:
     assert configs("--describe", "--entity-type", "ips").strip() == ""
 
 
-@pytest.mark.long
 def test_metrics_of_clients(cluster: Cluster) -> None:
     def subscriptions(*arguments: str) -> str:
         return tool(cluster, CLIENT_METRICS, *arguments)
@@ -192,7 +187,6 @@ def metrics(cluster: Cluster, node_id: int) -> list[str]:
     return text.splitlines()
 
 
-@pytest.mark.long
 def test_the_quorum_and_the_features(cluster: Cluster) -> None:
     status = tool(cluster, QUORUM, "describe", "--status")
     assert re.search(rf"^LeaderId: +{cluster.controller()}$", status, re.M)
@@ -276,7 +270,7 @@ def test_replicas_are_moved_and_the_preferred_leader_is_elected(
     brokers = ("--describe", "--entity-type", "brokers")
     assert "throttled" not in tool(cluster, CONFIGS, *brokers)
     assert "No partition reassignments found" in reassign("--list")
-    eventually(lambda: brokers_with(cluster, "moved-0"), {1, 3})
+    wait_until(lambda: brokers_with(cluster, "moved-0") == {1, 3})
 
     cluster.restart(3)
     cluster.wait_in_sync("moved")
@@ -312,10 +306,10 @@ def test_a_replica_is_moved_to_another_directory(tmp_path: Path) -> None:
 def verify(cluster: Cluster, plan: Path, expected: str) -> str:
     """Verify the plan until the tool prints `expected`. Returns that output."""
     arguments = ("--verify", "--reassignment-json-file", str(plan))
-    deadline = time.monotonic() + SECONDS_MAX
-    while expected not in (output := tool(cluster, REASSIGN, *arguments)):
-        assert time.monotonic() < deadline, output
-        time.sleep(0.1)
+    output = ""
+    for _ in attempts(lambda: f"{expected!r} in {output}"):
+        if expected in (output := tool(cluster, REASSIGN, *arguments)):
+            break
     return output
 
 

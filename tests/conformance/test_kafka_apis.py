@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
@@ -29,10 +28,11 @@ from tests.support.kafka_definitions import (
     span,
     stable_versions,
 )
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.apache_kafka
 
-PAGE = Path(__file__).parents[2] / "docs" / "differences.md"
+PAGE = ROOT / "docs" / "differences.md"
 PRODUCER = "org.apache.kafka.tools.ProducerPerformance"
 
 

@@ -57,7 +57,6 @@ def run_as(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
         assert SECRET not in cluster.log(1)
 
 
-@pytest.mark.long
 def test_a_token_is_created_described_used_renewed_and_expired(run_as: Run) -> None:
     def tokens(user: str, *arguments: str) -> str:
         return run_as(TOKENS, user, "secret", *arguments)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from pathlib import Path
@@ -44,10 +43,10 @@ from tests.support.share_group_requests import (
     describe_starts,
     share_beat,
 )
+from tests.support.waiting import attempts
 
 pytestmark = pytest.mark.apache_kafka
 
-SECONDS_MAX = 60
 PASSING = {
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -93,14 +92,13 @@ class Broker:
     def ask(self, version: int, request: Any) -> list[str]:
         """Repeated while the coordinator is not ready."""
         spec = SPECS[type(request)]
-        for _ in range(SECONDS_MAX * 5):
+        for _ in attempts(lambda: f"a ready coordinator, not {self.last}"):
             pending = self._connection.send(spec.key, request, version=version)
             self.last = self._connection.receive(pending, spec.response_type, 30_000)
             codes = list(codes_in(self.last))
             if not PASSING & set(codes):
-                return [code.name for code in codes]
-            time.sleep(0.2)
-        raise AssertionError(self.last)
+                break
+        return [code.name for code in codes]
 
 
 def codes_in(message: Any) -> Iterator[ErrorCode]:

@@ -9,7 +9,8 @@ import pytest
 from ottla.client import Admin
 from ottla.testing import Cluster
 from tests.support.apache_kafka import dump_log_segments, run_tool
-from tests.support.queue_commands import SECONDS_MAX, Queue
+from tests.support.queue_commands import Queue
+from tests.support.waiting import SECONDS_MAX
 
 pytestmark = pytest.mark.apache_kafka
 

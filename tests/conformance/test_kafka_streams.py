@@ -18,7 +18,6 @@ TOOL = "org.apache.kafka.tools.streams.StreamsGroupCommand"
 REPARTITION = f"{GROUP}-remainders-repartition"
 
 
-@pytest.mark.long
 def test_the_classic_protocol_is_exactly_once_under_kills(tmp_path: Path) -> None:
     with started("classic", tmp_path) as campaign:
         assert campaign.run(rounds=1, seed=1) > 100

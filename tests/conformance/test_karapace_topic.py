@@ -1,64 +1,17 @@
 """Karapace and Ottla take turns on one topic `_schemas`."""
 
-import contextlib
 import json
-import subprocess
-import time
 
-import httpx2
 import pytest
 
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
-from tests.conformance.frameworks import installation
 from tests.support import web
+from tests.support.karapace import karapace
 from tests.support.numbered_schemas import avro, register
+from tests.support.waiting import wait_until
 from tests.support.web import ok
 
-pytestmark = [pytest.mark.apache_kafka, pytest.mark.long]
-
-START_SECONDS_MAX = 120
-
-
-@contextlib.contextmanager
-def karapace(cluster, folder):
-    try:
-        command = installation.karapace().command
-    except installation.Unavailable as error:
-        pytest.skip(str(error))
-    [port] = free_ports(1)
-    settings = {
-        "karapace_registry": True,
-        "bootstrap_uri": cluster.bootstrap,
-        "host": "127.0.0.1",
-        "advertised_hostname": "127.0.0.1",
-        "port": port,
-        "session_timeout_ms": 6_000,
-        "statsd_host": None,
-        "log_level": "INFO",
-    }
-    (folder / "karapace.json").write_text(json.dumps(settings), "utf-8")
-
-    def is_ready():
-        with contextlib.suppress(httpx2.TransportError):
-            return http.get("/subjects").is_success
-
-    with (
-        (folder / "karapace.log").open("ab") as log,
-        subprocess.Popen(
-            [*command, "karapace.json"], cwd=folder, stdout=log, stderr=log
-        ) as process,
-        web.client(cluster, base_url=f"http://127.0.0.1:{port}") as http,
-    ):
-        try:
-            deadline = time.monotonic() + START_SECONDS_MAX
-            while not is_ready():
-                assert process.poll() is None, (folder / "karapace.log").read_text("utf-8")
-                assert time.monotonic() < deadline
-                time.sleep(0.5)
-            yield http
-        finally:
-            process.kill()
+pytestmark = pytest.mark.apache_kafka
 
 
 def fill(http, name, number):
@@ -68,7 +21,7 @@ def fill(http, name, number):
         body = {"schemaType": kind, "schema": text, **more}
         ok(http.post(f"/subjects/{name}-{subject}/versions", json=body))
 
-    web.eventually(lambda: register(http, f"{name}-first", number).is_success)
+    wait_until(lambda: register(http, f"{name}-first", number).is_success)
     ok(http.put(f"/config/{name}-first", json={"compatibility": "NONE"}))
     for step, subject in enumerate(("first", "first", "soft", "hard"), 1):
         add(subject, "AVRO", json.dumps(avro(number + step)))
@@ -110,5 +63,5 @@ def test_each_serves_what_the_other_wrote_with_the_same_ids(tmp_path):
         assert len({schema_id for schema_id, *_ in both.values()}) == len(both) == 10
         with karapace(cluster, tmp_path) as other:
             assert contents(other) == both
-            web.eventually(lambda: register(other, "last", 100).is_success)
+            wait_until(lambda: register(other, "last", 100).is_success)
             assert contents(ottla) == contents(other)

@@ -10,11 +10,11 @@ import pytest
 from ottla.testing import Cluster
 from tests.conformance.schema_pairs import verdicts
 from tests.conformance.schema_pairs.pairs import pairs
-from tests.conformance.test_karapace_topic import karapace
-from tests.support import web
+from tests.support.karapace import karapace
+from tests.support.waiting import wait_until
 from tests.support.web import ok
 
-pytestmark = [pytest.mark.apache_kafka, pytest.mark.long]
+pytestmark = pytest.mark.apache_kafka
 
 
 def test_karapace_gives_the_recorded_verdicts(tmp_path):
@@ -32,7 +32,7 @@ def test_karapace_gives_the_recorded_verdicts(tmp_path):
             return None if response.status_code == 500 else ok(response)["is_compatible"]
 
         def accepted(level):
-            web.eventually(lambda: http.put("/config", json={"compatibility": level}).is_success)
+            wait_until(lambda: http.put("/config", json={"compatibility": level}).is_success)
             return {pair: accepts(pair) for pair in pairs()}
 
         backward, forward = accepted("BACKWARD"), accepted("FORWARD")

@@ -36,7 +36,6 @@ def commit_offsets_in_a_transaction(bootstrap: str) -> None:
     reader.close()
 
 
-@pytest.mark.long
 def test_it_is_silent_about_a_healthy_kafka(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

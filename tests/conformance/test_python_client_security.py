@@ -14,7 +14,7 @@ from ottla.client import Admin, AuthenticationError, Consumer, Producer, Securit
 from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.authorization import AccessRules
 from tests.support.apache_kafka import ApacheKafka
-from tests.support.queue_commands import eventually
+from tests.support.waiting import attempts, wait_until
 
 pytestmark = pytest.mark.apache_kafka
 
@@ -66,7 +66,6 @@ def unsecured_token() -> str:
     ],
     ids=lambda one: one.mechanism,
 )
-@pytest.mark.long
 def test_records_are_sent_and_read_for_longer_than_a_session(
     kafka: ApacheKafka, security: Security
 ) -> None:
@@ -90,7 +89,10 @@ def test_records_are_sent_and_read_for_longer_than_a_session(
             producer.flush()
             sent += 1
             read += [record.value for record in consumer.poll(0.2)]
-        read += [record.value for record in consumer.poll(2)]
+        for _ in attempts("all records", pause_seconds=0):
+            read += [record.value for record in consumer.poll(0.2)]
+            if len(read) >= sent:
+                break
     assert read == [b"%d" % number for number in range(sent)]
     assert retries == []
 
@@ -129,7 +131,7 @@ def test_users_and_their_rights_are_managed_as_in_ottla(kafka: ApacheKafka) -> N
         admin.create_topic("orders-1")
         admin.set_password("bob", "first")
         # Kafka responds before its broker has applied a change.
-        eventually(lambda: [user.name for user in admin.describe_users()], ["alice", "bob"])
+        wait_until(lambda: [user.name for user in admin.describe_users()] == ["alice", "bob"])
         with Admin(kafka.bootstrap, security=bob) as other:
             assert other.list_topics() == []
             for prefix in ("orders-", "nothing-"):
@@ -143,17 +145,17 @@ def test_users_and_their_rights_are_managed_as_in_ottla(kafka: ApacheKafka) -> N
                     AclPermission.ALLOW,
                 )
                 admin.create_acls([entry, entry])
-            eventually(lambda: len(admin.describe_acls(AclFilter(principal="User:bob"))), 2)
-            eventually(lambda: [topic.name for topic in other.list_topics()], ["orders-1"])
+            wait_until(lambda: len(admin.describe_acls(AclFilter(principal="User:bob"))) == 2)
+            wait_until(lambda: [topic.name for topic in other.list_topics()] == ["orders-1"])
             wanted = AclFilter(ResourceType.TOPIC, PatternType.MATCH, "orders-1")
             decision = AccessRules(admin.describe_acls(wanted)).decide(
                 "User:bob", "127.0.0.1", Operation.DESCRIBE, ResourceType.TOPIC, "orders-1"
             )
             assert str(decision).startswith("allowed: ALLOW READ on TOPIC PREFIXED 'orders-'")
             assert [acl.name for acl in admin.delete_acls([wanted])] == ["orders-"]
-            eventually(other.list_topics, [])
+            wait_until(lambda: other.list_topics() == [], other.list_topics)
         admin.delete_user("bob")
-        eventually(lambda: [user.name for user in admin.describe_users()], ["alice"])
+        wait_until(lambda: [user.name for user in admin.describe_users()] == ["alice"])
         with (
             Admin(kafka.bootstrap, security=bob) as other,
             pytest.raises(AuthenticationError, match="refused the user 'bob'"),

@@ -17,7 +17,6 @@ SETTINGS = {
 }
 
 
-@pytest.mark.long
 def test_groups_are_read_and_managed(tmp_path: Path) -> None:
     with ApacheKafka(tmp_path, settings=SETTINGS) as kafka:
         queue_commands.check_a_count_limit(kafka.bootstrap)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 import pytest
@@ -31,8 +30,9 @@ from tests.support.kafka_traffic import (
     producer,
 )
 from tests.support.shell import User
+from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.apache_kafka, pytest.mark.long]
+pytestmark = pytest.mark.apache_kafka
 
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -105,10 +105,7 @@ def fill(bootstrap: str) -> None:
     admin.create_acls([right])[right].result(WAIT_SECONDS_MAX)
     quota = ("--alter", "--user", "ada", "--add-config", "producer_byte_rate=1000000")
     run_tool("org.apache.kafka.tools.ConfigCommand", bootstrap, *quota)
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while len(consume(bootstrap, "prices")) > 400:
-        assert time.monotonic() < deadline, "Kafka does not compact"
-        time.sleep(0.2)
+    wait_until(lambda: len(consume(bootstrap, "prices")) <= 400, "Kafka's compaction")
     # From now on, Kafka's records must stay as they are.
     with Admin(bootstrap) as own:
         lag = ConfigChange("min.compaction.lag.ms", ConfigOperation.SET, "3600000")

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import ssl
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
@@ -38,6 +37,7 @@ from tests.support.required_rights import (
 )
 from tests.support.secured_cluster import secured_cluster
 from tests.support.share_group_requests import share_beat
+from tests.support.waiting import wait_until
 from tests.support.willing_broker import GROUP, MEMBER, TOPIC
 
 pytestmark = pytest.mark.apache_kafka
@@ -64,7 +64,6 @@ SETTINGS = {
     "group.share.assignment.interval.ms": "0",
     "super.users": "User:ANONYMOUS;User:broker",
 }
-WAIT_SECONDS_MAX = 30.0
 
 
 class Server:
@@ -92,7 +91,7 @@ class Server:
         self._prepare(case)
         self.admin.delete_acls([AclFilter()])
         self.admin.create_acls(acls)
-        wait(lambda: set(self.admin.describe_acls()) == set(acls))
+        wait_until(lambda: set(self.admin.describe_acls()) == set(acls))
         with closing(_connect(*self._client)) as connection:
             topic_id = b""
             if case.in_share_session:
@@ -115,7 +114,7 @@ class Server:
             self._leave_group()
             ask(self._of_admin, ApiKey.DELETE_GROUPS, 2, DeleteGroupsRequest([GROUP]))
             self._kind = kind
-        wait(self._join_group)
+        wait_until(self._join_group)
         if case.key in (ApiKey.ALTER_SHARE_GROUP_OFFSETS, ApiKey.DELETE_SHARE_GROUP_OFFSETS):
             self._leave_group()  # NON_EMPTY_GROUP would hide the errors of topics
 
@@ -151,13 +150,6 @@ def _connect(address: str, security: Security | None) -> Connection:
 def ask(connection: Connection, key: ApiKey, version: int, request: Any) -> Any:
     answer: Any = api_spec(key).response_type
     return connection.receive(connection.send(key, request, version=version), answer)
-
-
-def wait(is_done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not is_done():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 @contextmanager

@@ -12,18 +12,18 @@ import re
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
+from tests.support.paths import ROOT
 
 # Maven writes the classes that test_two_shops.py runs.
 pytestmark = [pytest.mark.apache_kafka, pytest.mark.xdist_group("spring")]
 
-APPLICATION = Path(__file__).parents[2] / "clients" / "spring-boot"
+APPLICATION = ROOT / "clients" / "spring-boot"
 REPORTS = APPLICATION / "target" / "surefire-reports"
 SUITES = {"BatchesTest", "BrokerFailureTest", "OrdersTest", "TransactionsTest", "WarehouseTest"}
 SECONDS_MAX = 300
@@ -55,7 +55,6 @@ class Control(BaseHTTPRequestHandler):
 
 
 @pytest.mark.needs("mvn", "javac")
-@pytest.mark.long
 def test_the_application_passes_its_tests_on_a_secure_cluster() -> None:
     done: list[str] = []
     with Cluster(brokers=3, secure=True) as cluster:

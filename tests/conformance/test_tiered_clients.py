@@ -23,10 +23,10 @@ from tests.support.tiered_topics import (
     local_bytes,
     offset_of,
     tiered_topic,
-    wait_until,
 )
+from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.apache_kafka, pytest.mark.long]
+pytestmark = pytest.mark.apache_kafka
 
 LOCAL_BYTES = 2_000_000
 RECORDS, RECORD_BYTES, PER_TRANSACTION = 6_000, 4_000, 250

@@ -11,7 +11,6 @@ import os
 import subprocess
 from collections.abc import Iterator
 from importlib import import_module
-from pathlib import Path
 
 import pytest
 
@@ -20,7 +19,9 @@ from ottla.client.fetcher import ConsumerRecord
 from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.reader import Reader
 from ottla.testing import Cluster
-from tests.support.queue_commands import eventually, ottla
+from tests.support.paths import ROOT
+from tests.support.queue_commands import ottla
+from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.apache_kafka,
@@ -28,7 +29,7 @@ pytestmark = [
     pytest.mark.xdist_group("spring"),
 ]
 
-CLIENTS = Path(__file__).parents[2] / "clients"
+CLIENTS = ROOT / "clients"
 TOPICS = ("orders", "reservations", "stock-movements", "orders-dlt", "reservations-dlt")
 SETTINGS = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 SECONDS_MAX = 180
@@ -74,7 +75,7 @@ def records(cluster: Cluster, topic: str) -> list[ConsumerRecord]:
 def start_over(cluster: Cluster, *groups: str) -> None:
     """Let these groups read their topics from the beginning."""
     with Admin(cluster.bootstrap) as admin:
-        eventually(lambda: any(admin.describe_group(group).members for group in groups), False)
+        wait_until(lambda: not any(admin.describe_group(group).members for group in groups))
         admin.delete_groups(groups)
 
 
@@ -94,7 +95,7 @@ def test_the_shops_exchange_records_and_dead_letters(cluster, monkeypatch) -> No
     mails_to = shop.mailbox.mails_to
 
     def wait_for_mails(**counts: int) -> None:
-        eventually(lambda: {name: len(mails_to(name)) for name in counts}, counts)
+        wait_until(lambda: {name: len(mails_to(name)) for name in counts} == counts)
 
     shop.mailbox.delivered.clear()
     with shop.app.on(cluster):

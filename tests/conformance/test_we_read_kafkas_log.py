@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -31,6 +30,7 @@ from tests.support.kafka_traffic import (
     produce_transactions,
     producer,
 )
+from tests.support.waiting import attempts
 
 pytestmark = pytest.mark.apache_kafka
 
@@ -85,12 +85,11 @@ def update_keys(bootstrap: str, topic: str) -> None:
         if number % 10 == 0:
             assert client.flush(WAIT_SECONDS_MAX) == 0
     assert client.flush(WAIT_SECONDS_MAX) == 0
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    count, before = 0, -1
-    while count != before or count > UPDATES // 2:
-        assert time.monotonic() < deadline, f"{count} records are left"
-        time.sleep(1)
+    count = -1
+    for _ in attempts(lambda: f"the compaction of {count} records", pause_seconds=1):  # noqa: B023
         count, before = len(consume(bootstrap, topic)), count
+        if count == before and count <= UPDATES // 2:
+            break
 
 
 @pytest.fixture(scope="module")

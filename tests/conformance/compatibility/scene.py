@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -11,10 +10,7 @@ from ottla.client.admin import Admin
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
 from ottla.record.batch import BatchHeader, iter_headers
 from ottla.testing import Cluster
-
-KNOWN_SECONDS_MAX = 20.0
-_POLL_SECONDS = 0.05
-_RECOVERED_SECONDS_MAX = 60.0
+from tests.support.waiting import attempts, wait_until
 
 
 class Scene:
@@ -56,8 +52,8 @@ class Scene:
     def recover(self) -> None:
         """All nodes serve, and every replica is in sync: the next cell begins as this one did."""
         self.restart()
-        deadline = time.monotonic() + _RECOVERED_SECONDS_MAX
-        while True:
+        behind: list[str] = []
+        for _ in attempts(lambda: f"the replicas of {behind} to be in sync"):  # noqa: B023
             with self._admin() as admin:
                 behind = [
                     f"{topic.name}-{part.index}"
@@ -67,9 +63,6 @@ class Scene:
                 ]
             if not behind:
                 return
-            if time.monotonic() > deadline:
-                raise OttlaError(f"not in sync after {_RECOVERED_SECONDS_MAX:.0f} s: {behind}")
-            time.sleep(_POLL_SECONDS)
 
     def batches(self) -> list[BatchHeader]:
         """On disk, of the program's topics, from the longest replica of each partition."""
@@ -106,14 +99,13 @@ class Scene:
 
     def _wait_known(self, topic: str, *, known: bool) -> None:
         """Until every broker knows, or has forgotten, the topic."""
-        deadline = time.monotonic() + KNOWN_SECONDS_MAX
         for node in self._cluster.running:
             address, security = self._cluster.address(node), self._cluster.security
             with Admin(address, timeout_seconds=15.0, security=security) as admin:
-                while _is_known(admin, topic) != known:
-                    if time.monotonic() > deadline:
-                        raise OttlaError(f"broker {node} does not follow the change of {topic}")
-                    time.sleep(_POLL_SECONDS)
+                wait_until(
+                    lambda: _is_known(admin, topic) == known,
+                    f"broker {node} to apply the change of {topic}",
+                )
 
     def _admin(self) -> Admin:
         return Admin(self._cluster.bootstrap, timeout_seconds=20.0, security=self._cluster.security)

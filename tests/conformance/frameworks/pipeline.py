@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import time
 import urllib.request
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
@@ -20,6 +19,7 @@ from ottla.testing import Cluster
 from tests.chaos.exactly_once.application import INPUT, OUTPUT
 from tests.conformance.frameworks.installation import Installation
 from tests.conformance.frameworks.verdict import KEYS
+from tests.support.waiting import attempts
 
 WAIT_SECONDS_MAX = 120.0
 POLL_SECONDS = 0.02
@@ -140,11 +140,10 @@ class Pipeline:
         return process
 
     def wait(self, what: str, is_done: Callable[[], object]) -> None:
-        deadline = time.monotonic() + WAIT_SECONDS_MAX
-        while not is_done():
+        for _ in attempts(what, seconds_max=WAIT_SECONDS_MAX, pause_seconds=0.1):
+            if is_done():
+                return
             self.check_running()
-            assert time.monotonic() < deadline, f"waited {WAIT_SECONDS_MAX:.0f} s for {what}"
-            time.sleep(0.1)
 
 
 def call_http(method: str, url: str, body: Mapping[str, object] | None = None) -> Any:
