@@ -18,11 +18,11 @@ from ottla.protocol.messages.create_delegation_token_request import CreateDelega
 from ottla.protocol.messages.expire_delegation_token_request import ExpireDelegationTokenRequest
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.testing import Cluster
-from tests.integration.test_delegation_tokens import log_in
-from tests.integration.test_sasl_listener import Client
 from tests.support.certificates import Authority
 from tests.support.identity_provider import AUDIENCE, ISSUER, IdentityProvider, message
 from tests.support.in_loop import in_loop
+from tests.support.sasl_client import Client, log_in
+from tests.support.waiting import wait_until
 
 COMPANY, PARTNER = IdentityProvider(), IdentityProvider()
 
@@ -108,10 +108,7 @@ async def test_the_groups_of_a_token_decide_and_its_delegation_token_gets_no_mor
             assert status == 503
             assert f"tokens of {ISSUER} have not been read" in text
             is_up.set()
-            deadline = time.monotonic() + 30
-            while get(cluster, "/health/ready")[0] != 200:
-                assert time.monotonic() < deadline
-                await asyncio.sleep(0.05)
+            wait_until(lambda: get(cluster, "/health/ready")[0] == 200)
             with Admin(cluster.bootstrap, security=cluster.security) as admin:
                 admin.create_topic("orders")
                 admin.create_topic("salaries")

@@ -7,13 +7,13 @@ import logging
 import struct
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 
-from broker.api.handlers import load_all, sasl
+from broker.api.handlers import sasl
 from broker.api.handlers.api_versions import api_versions_handler
 from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import HandlerSpec
@@ -28,10 +28,10 @@ from broker.api.security.sasl.mechanisms import Mechanisms
 from broker.api.security.sasl.settings import SaslSettings
 from broker.common.measures import ErrorCounts
 from broker.control.metadata_cache import MetadataCache
-from ottla.core.clock import SystemClock
+from ottla.core.clock import Clock, ManualClock, SystemClock
 from ottla.core.errors import ErrorCode
 from ottla.core.scram import ScramMechanism
-from ottla.protocol.api import ApiKey, api_spec, request_header_version, response_header_version
+from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
 from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
 from ottla.protocol.messages.heartbeat_response import HeartbeatResponse
@@ -39,9 +39,7 @@ from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRe
 from ottla.protocol.messages.sasl_handshake_request import SaslHandshakeRequest
 from tests.support.in_loop import in_loop
 from tests.support.sasl import metadata, scram_client
-
-KEYS = {api_spec(one.api_key).request_type: one.api_key for one in load_all()}
-PASSWORD = b"\0alice\0secret"
+from tests.support.sasl_client import PASSWORD, Client
 
 
 def heartbeat(services: Any, context: Any, request: HeartbeatRequest) -> HeartbeatResponse:
@@ -51,7 +49,10 @@ def heartbeat(services: Any, context: Any, request: HeartbeatRequest) -> Heartbe
 
 @asynccontextmanager
 async def serving(
-    cache: MetadataCache | None = None, limits: NetworkLimits | None = None, **settings: Any
+    cache: MetadataCache | None = None,
+    limits: NetworkLimits | None = None,
+    clock: Clock | None = None,
+    **settings: Any,
 ) -> AsyncIterator[Server]:
     cache = metadata({"alice": "secret"}) if cache is None else cache
     offered = SaslSettings(
@@ -66,7 +67,7 @@ async def serving(
     services = SimpleNamespace(
         errors=ErrorCounts(),
         authorizer=AllowAll(),
-        clock=SystemClock(),
+        clock=clock or SystemClock(),
         telemetry=None,
         metadata=cache,
         guesses=Guesses(),
@@ -78,7 +79,8 @@ async def serving(
     server = Server(
         [Listener("SAFE", "127.0.0.1", 0, sasl=listener)],
         Dispatcher([*handlers, api_versions_handler(handlers)], cast(BrokerServices, services)),
-        limits,
+        limits or NetworkLimits(authentication_ms_max=600_000),  # longer than `is_closed` waits
+        clock=clock,
     )
     await server.start()
     async with asyncio.TaskGroup() as tasks:
@@ -89,46 +91,6 @@ async def serving(
         finally:
             await server.close()
     assert (server.guests.bytes, server.account.requests) == (0, 0)
-
-
-class Client:
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
-
-    @classmethod
-    async def connect(cls, server: Server) -> Client:
-        return cls(*await asyncio.open_connection("127.0.0.1", server.ports["SAFE"]))
-
-    def send(self, request: Any, version: int) -> ApiKey:
-        key = KEYS[type(request)]
-        header = struct.pack(">hhih", key, version, 7, -1)
-        header += b"\0" * (request_header_version(key, version) - 1)
-        frame = header + request.encode(version)
-        self.writer.write(struct.pack(">i", len(frame)) + frame)
-        return key
-
-    async def ask(self, request: Any, version: int) -> Any:
-        key = self.send(request, version)
-        return await self.answer(key, version)
-
-    async def answer(self, key: ApiKey, version: int) -> Any:
-        async with asyncio.timeout(10):
-            (size,) = struct.unpack(">i", await self.reader.readexactly(4))
-            frame = await self.reader.readexactly(size)
-        start = 4 + response_header_version(key, version)
-        return api_spec(key).response_type.decode(frame, version, start)
-
-    async def log_in(self, token: bytes = PASSWORD, mechanism: str = "PLAIN") -> Any:
-        chosen = await self.ask(SaslHandshakeRequest(mechanism), 1)
-        assert chosen.error_code == ErrorCode.NONE
-        return await self.ask(SaslAuthenticateRequest(token), 2)
-
-    async def is_closed(self) -> bool:
-        async with asyncio.timeout(10):
-            try:
-                return await self.reader.read(1) == b""
-            except ConnectionError:
-                return True
 
 
 @in_loop
@@ -250,7 +212,8 @@ async def test_a_large_request_is_only_for_clients_that_have_authenticated() -> 
 async def test_a_client_that_does_not_authenticate_in_time_is_closed() -> None:
     async with serving(limits=NetworkLimits(authentication_ms_max=50)) as server:
         client = await Client.connect(server)
-        await client.ask(ApiVersionsRequest("test", "1"), 3)
+        with suppress(asyncio.IncompleteReadError, ConnectionError):  # the limit may end first
+            await client.ask(ApiVersionsRequest("test", "1"), 3)
         assert await client.is_closed()
 
 
@@ -266,8 +229,9 @@ async def test_a_node_without_metadata_closes_instead_of_blaming_the_password() 
 
 @in_loop
 async def test_a_session_is_renewed_by_the_same_user_or_ends() -> None:
+    clock = ManualClock()
     async with serving(
-        metadata({"alice": "secret", "bob": "secret"}), reauth_ms_max=1_100
+        metadata({"alice": "secret", "bob": "secret"}), clock=clock, reauth_ms_max=1_100
     ) as server:
         client, other = await Client.connect(server), await Client.connect(server)
         for one in (client, other):
@@ -275,12 +239,12 @@ async def test_a_session_is_renewed_by_the_same_user_or_ends() -> None:
         early = await client.ask(SaslHandshakeRequest("PLAIN"), 1)
         assert early.error_code == ErrorCode.ILLEGAL_SASL_STATE
         assert (await client.ask(HeartbeatRequest(), 4)).throttle_time_ms
-        await asyncio.sleep(1.2)
+        clock.advance(1_200)
         assert (await client.log_in()).error_code == ErrorCode.NONE
         assert (await client.ask(HeartbeatRequest(), 4)).throttle_time_ms
         other.send(HeartbeatRequest(), 4)
         assert await other.is_closed()
-        await asyncio.sleep(1.1)
+        clock.advance(1_100)
         refused = await client.log_in(b"\0bob\0secret")
         assert refused.error_code == ErrorCode.SASL_AUTHENTICATION_FAILED
         assert "Cannot change principals" in refused.error_message
