@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import time
 import urllib.error
 import urllib.request
 from collections.abc import AsyncIterator, Callable, Coroutine
@@ -22,8 +21,9 @@ from ottla.client.admin import Admin
 from ottla.core.errors import ConfigError
 from ottla.testing import Cluster
 from tests.support.commits import commit_offsets
+from tests.support.waiting import SECONDS_MAX, attempts, wait_until
 
-SECONDS_MAX = 20.0
+pytestmark = pytest.mark.default_leases
 
 
 async def hello(request: HttpRequest) -> HttpResponse:
@@ -171,7 +171,12 @@ def test_one_connection_too_many_is_told_so(monkeypatch: pytest.MonkeyPatch) -> 
     ],
     ids=["nothing", "half a head", "no body", "a request, kept alive"],
 )
-def test_connections_that_wait_for_their_peers_yield_to_a_probe(sent: bytes) -> None:
+def test_connections_that_wait_for_their_peers_yield_to_a_probe(
+    sent: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(http, "REQUEST_SECONDS_MAX", 1_000)
+    monkeypatch.setattr(http, "IDLE_SECONDS_MAX", 1_000)
+
     async def test(port: int) -> None:
         await talk(port, GET)  # loads the libraries
         idle = []
@@ -180,7 +185,7 @@ def test_connections_that_wait_for_their_peers_yield_to_a_probe(sent: bytes) -> 
             idle[-1][1].write(sent)
         assert b"hello" in await talk(port, GET)
         with contextlib.suppress(ConnectionResetError):
-            await asyncio.wait_for(idle[0][0].read(), 9)  # before any time limit ends it
+            await asyncio.wait_for(idle[0][0].read(), SECONDS_MAX)  # before any time limit ends it
         for _, writer in idle:
             writer.close()
 
@@ -208,11 +213,10 @@ def test_a_peer_that_receives_nothing_loses_its_connection(monkeypatch: pytest.M
         _, deaf = await asyncio.open_connection("127.0.0.1", port)
         deaf.write(b"GET /large HTTP/1.1\r\nhost: a\r\n\r\n" * 200)
         get = b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n"
-        async with asyncio.timeout(SECONDS_MAX):
-            while True:
-                with contextlib.suppress(ConnectionError):
-                    if b"hello" in await talk(port, get):
-                        break
+        for _ in attempts("a free connection", pause_seconds=0):
+            with contextlib.suppress(ConnectionError):
+                if b"hello" in await talk(port, get):
+                    break
         deaf.close()
 
     run(test)
@@ -260,20 +264,17 @@ def test_a_taken_port_is_a_sentence() -> None:
 
 def get(address: str, path: str) -> tuple[int, dict[str, Any]]:
     try:
-        with urllib.request.urlopen(f"http://{address}{path}", timeout=5) as response:
+        with urllib.request.urlopen(f"http://{address}{path}", timeout=SECONDS_MAX) as response:
             return response.status, json.load(response)
     except urllib.error.HTTPError as error:
         return error.code, json.load(error)
 
 
 def wait_ready(cluster: Cluster, node_id: int, status: int, reason: str = "") -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while True:
+    for _ in attempts(lambda: get(cluster.http_address(node_id), "/health/ready")):
         found, body = get(cluster.http_address(node_id), "/health/ready")
         if found == status and reason in " ".join(body.get("reasons", [])):
             return
-        assert time.monotonic() < deadline, (found, body)
-        time.sleep(0.05)
 
 
 def test_a_node_is_ready_while_all_its_replicas_are_in_sync() -> None:
@@ -296,7 +297,7 @@ def test_a_node_is_ready_while_all_its_replicas_are_in_sync() -> None:
 
 
 def page(address: str) -> str:
-    with urllib.request.urlopen(f"http://{address}/metrics", timeout=5) as response:
+    with urllib.request.urlopen(f"http://{address}/metrics", timeout=SECONDS_MAX) as response:
         text: str = response.read().decode()
         return text
 
@@ -308,7 +309,7 @@ def test_a_node_counts_what_its_clients_do() -> None:
         producer = confluent_kafka.Producer({"bootstrap.servers": cluster.bootstrap, "acks": "all"})
         for _ in range(10):
             producer.produce("orders", b"x" * 100)
-        assert producer.flush(30) == 0
+        assert producer.flush(SECONDS_MAX) == 0
         consumer = confluent_kafka.Consumer(
             {
                 "bootstrap.servers": cluster.bootstrap,
@@ -356,21 +357,22 @@ def test_the_lag_of_a_group_is_whole_wherever_its_partitions_are(ottla_cluster: 
     for index in range(count):
         for _ in range(index + 1):
             producer.produce(topic, b"x", partition=index)
-    assert producer.flush(30) == 0
-    deadline = time.monotonic() + SECONDS_MAX
-    while True:
-        lags = [
+    assert producer.flush(SECONDS_MAX) == 0
+
+    def lags() -> list[tuple[str, float]]:
+        return [
             (sample.name, sample.value)
             for node_id in ottla_cluster.node_ids
             for family in text_string_to_metric_families(page(ottla_cluster.http_address(node_id)))
             for sample in family.samples
             if sample.labels.get("group") == group
         ]
-        expected = [("ottla_group_lag_records", 0 + 1 + 2 + 3 + 4 + 5)]
-        if lags == [*expected, ("ottla_group_lag_unknown_partitions", 0)]:
-            return
-        assert time.monotonic() < deadline, lags
-        time.sleep(0.1)
+
+    expected = [
+        ("ottla_group_lag_records", 0 + 1 + 2 + 3 + 4 + 5),
+        ("ottla_group_lag_unknown_partitions", 0),
+    ]
+    wait_until(lambda: lags() == expected, lags, pause_seconds=0.1)
 
 
 def test_a_response_that_the_stop_of_the_node_cancels_is_no_error(caplog):

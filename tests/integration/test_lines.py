@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,11 +26,15 @@ from tests.support.certificates import Authority
 from tests.support.in_loop import in_loop
 from tests.support.lines import Lines, settings_on_lines
 from tests.support.topics import create_topic
+from tests.support.waiting import attempts, wait_until
+
+pytestmark = pytest.mark.default_leases
 
 NOBODY = "http://127.0.0.1:9"
 PROXIES = ("http_proxy", "https_proxy", "grpc_proxy", "all_proxy")
-SECONDS_MAX = 10.0
-"""For what takes 2 s on a machine with nothing else to do."""
+RECOVERY_SECONDS_MAX = 45.0
+"""A recovery takes 2 s. With gRPC's default ping timeout, it would take a minute."""
+LONG_LAG = {"replica.lag.time.max.ms": 600_000}
 
 
 def send(cluster: Cluster, topic: str, **settings: Any) -> None:
@@ -93,17 +98,18 @@ def is_created(cluster: Cluster, topic: str) -> bool:
 
 
 def test_a_cluster_recovers_when_all_connections_between_its_nodes_fall_silent() -> None:
-    with Lines() as lines, Cluster(brokers=3, settings=settings_on_lines(lines, 3)) as cluster:
+    with (
+        Lines() as lines,
+        Cluster(brokers=3, settings={**settings_on_lines(lines, 3), **LONG_LAG}) as cluster,
+    ):
         create_topic(cluster.bootstrap, "orders")
         send(cluster, "orders")
         for _ in range(2):  # those that were made after the first time, too
             assert lines.fall_silent() > 10
             began = time.monotonic()
             send(cluster, "orders")
-            while not is_created(cluster, f"new-{began}"):
-                assert time.monotonic() - began < SECONDS_MAX
-                time.sleep(0.1)
-            assert time.monotonic() - began < SECONDS_MAX
+            wait_until(partial(is_created, cluster, f"new-{began}"))
+            assert time.monotonic() - began < RECOVERY_SECONDS_MAX
         assert cluster.ended == []
 
 
@@ -142,13 +148,12 @@ async def test_a_call_ends_when_its_connection_falls_silent_and_the_next_one_get
             with pytest.raises(grpc.aio.AioRpcError) as ended:
                 await once(b"b", timeout=50)
             assert ended.value.code() is grpc.StatusCode.UNAVAILABLE, "it did not wait in vain"
-            async with asyncio.timeout(60):
-                while True:
-                    try:
-                        assert await once(b"c", timeout=50) == b"c"
-                        break
-                    except grpc.aio.AioRpcError:
-                        await asyncio.sleep(0.05)
+            for _ in attempts("a new connection", pause_seconds=0):
+                try:
+                    assert await once(b"c", timeout=50) == b"c"
+                    break
+                except grpc.aio.AioRpcError:
+                    await asyncio.sleep(0.05)
         await server.stop(0)
 
 
