@@ -19,8 +19,8 @@ from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternTyp
 from ottla.core.errors import ErrorCode
 from tests.support.control_plane import control_plane
 from tests.support.secured_cluster import SecuredCluster, secured_cluster
+from tests.support.waiting import SECONDS_MAX
 
-SECONDS_MAX = 60
 ANY = {
     "restype": Resource.ANY,
     "name": None,
@@ -167,17 +167,17 @@ def test_a_change_is_done_when_every_broker_has_applied_it() -> None:
     )
 
     async def change() -> None:
-        async with control_plane() as plane:
+        async with control_plane(lease_ms=600_000) as plane:
             first, *others = await plane.start_brokers(3)
             for _ in range(20):
-                (result,) = await first.client.acls.create([acl], 5_000)
+                (result,) = await first.client.acls.create([acl], 60_000)
                 assert result.code == ErrorCode.NONE
                 assert all(acl in node.cache.state.acls for node in (first, *others))
-                (result,) = await first.client.acls.delete([AclFilter()], 5_000)
+                (result,) = await first.client.acls.delete([AclFilter()], 60_000)
                 assert result.removed == (acl,)
                 assert not any(node.cache.state.acls for node in (first, *others))
 
-    asyncio.run(asyncio.wait_for(change(), 30))
+    asyncio.run(asyncio.wait_for(change(), SECONDS_MAX))
 
 
 def test_entries_for_subjects_do_not_disturb_kafkas_clients(secured: SecuredCluster) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import time
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -20,21 +19,12 @@ from ottla.local.cluster import LocalCluster
 from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports
 from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from tests.support.audit_events import events
 from tests.support.node_settings import CLUSTER_ID
+from tests.support.waiting import attempts
 
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-SECONDS_MAX = 30
 NASTY = 'a "quoted" \\ name\nwith\r\x1b[31m lines\u2028'
-
-
-def events(file: Path, enough: Callable[[list[dict[str, Any]]], bool]) -> list[dict[str, Any]]:
-    """All events, as soon as they are `enough`."""
-    deadline = time.monotonic() + SECONDS_MAX
-    while True:
-        found = [json.loads(line) for line in file.read_text("ascii").splitlines()]
-        if enough(found) or time.monotonic() > deadline:
-            return found
-        time.sleep(0.05)
 
 
 def test_changes_are_written_and_counted(tmp_path: Path) -> None:
@@ -108,9 +98,10 @@ def test_clients_that_do_not_authenticate_are_named_by_their_address(tmp_path: P
         "sasl.password": "hunter2",
     }
     with Cluster(directory=tmp_path / "cluster"):
-        for client in (address, address | password):
+        clients = [AdminClient(address), AdminClient(address | password)]  # both keep trying
+        for client in clients:
             with pytest.raises(confluent_kafka.KafkaException):
-                AdminClient(client).list_topics(timeout=3)
+                client.list_topics(timeout=3)
         found = events(file, lambda found: {"METADATA", "SASL_AUTHENTICATE"} <= apis(found))
     assert apis(found) == {"METADATA", "SASL_AUTHENTICATE"}
     for one in found:
@@ -162,12 +153,13 @@ def read_topic(cluster: Cluster, count: int) -> set[tuple[int, str]]:
         }
     )
     consumer.subscribe(["audit"])
-    deadline = time.monotonic() + SECONDS_MAX
-    while len(found) < count and time.monotonic() < deadline:
+    for _ in attempts(lambda: found, pause_seconds=0):
         record = consumer.poll(0.5)
         if record is not None and record.error() is None:
             event = json.loads(record.value())
             found.add((event["node_id"], event["resource_name"]))
+        if len(found) >= count:
+            break
     consumer.close()
     return found
 

@@ -7,8 +7,8 @@ import shutil
 from pathlib import Path
 
 from broker.node.recovery.metadata_copy import COPY_NAME
-from tests.integration.test_local_commands import user as user
 from tests.support.kafka_directories import KafkaFolder, batch
+from tests.support.local_user import user as user
 from tests.support.shell import User, first_port
 
 

@@ -24,8 +24,8 @@ from ottla.protocol.messages.produce_request import (
 from ottla.protocol.messages.produce_response import ProduceResponse
 from ottla.record.build import build_batch
 from ottla.testing import Cluster
-from tests.support.queue_commands import eventually
 from tests.support.topics import create_topic
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 ANSWER_SECONDS_MAX = 15.0
 
@@ -53,10 +53,10 @@ def bystander(cluster: Cluster) -> Iterator[None]:
         {"bootstrap.servers": cluster.bootstrap, "error_cb": lambda error: problems.append(error)}
     )
     producer.produce("victim", b"before", callback=delivered)
-    assert producer.flush(30) == 0
+    assert producer.flush(SECONDS_MAX) == 0
     yield
     producer.produce("victim", b"after", callback=delivered)
-    assert producer.flush(30) == 0
+    assert producer.flush(SECONDS_MAX) == 0
     assert not problems
     assert len(acknowledged) == 2
 
@@ -129,7 +129,7 @@ def test_garbage_closes_the_connection_with_one_log_line(cluster: Cluster, data:
     with connected(cluster) as connection:
         connection.sendall(data)
         assert receive(connection) == b""
-    eventually(lambda: len(warnings(cluster)) > before, True)  # a thread writes the log
+    wait_until(lambda: len(warnings(cluster)) > before)  # a thread writes the log
     new = warnings(cluster)[before:]
     assert len(new) == 1, new
     assert "Traceback" not in cluster.log(1)

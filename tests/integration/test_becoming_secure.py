@@ -5,7 +5,6 @@ from __future__ import annotations
 import ssl
 import subprocess
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -21,6 +20,7 @@ from ottla.local.cluster import LocalCluster
 from ottla.local.plan import ClusterPlan, plan_ports
 from tests.support.shell import OTTLA, first_port
 from tests.support.topics import create_topic
+from tests.support.waiting import attempts
 
 pytestmark = pytest.mark.scenario
 
@@ -61,8 +61,7 @@ def producing(config: dict[str, str], sent: list[bytes], failed: list[str]) -> I
 
 
 def wait_in_sync(admin: Admin) -> None:
-    deadline = time.monotonic() + 60
-    while True:
+    for _ in attempts("all replicas in sync", pause_seconds=0.1):
         try:
             brokers = [one for one in admin.describe_cluster().brokers if not one.fenced]
             partitions = [p for topic in admin.list_topics(internal=True) for p in topic.partitions]
@@ -70,8 +69,6 @@ def wait_in_sync(admin: Admin) -> None:
                 return
         except OttlaError:
             pass
-        assert time.monotonic() < deadline, "the cluster does not recover"
-        time.sleep(0.1)
 
 
 def roll(local: LocalCluster, admin: Admin, settings: dict[str, str]) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import socket
 import socketserver
 import struct
@@ -27,9 +26,7 @@ from tests.benchmark.compare.raw_load import RawLoad, Target
 from tests.benchmark.compare.starts import create_first_topic
 from tests.support.topics import create_topic
 
-needs_compiler = pytest.mark.skipif(
-    not (shutil.which("cc") and shutil.which("setpriv")), reason="the limit needs cc and setpriv"
-)
+needs_compiler = pytest.mark.needs("cc", "setpriv")
 
 
 @pytest.fixture(scope="module")

@@ -17,9 +17,9 @@ from ottla.record.build import build_batch
 from tests.benchmark.compare.crowd import PIECES, Crowd
 from tests.benchmark.compare.peer_system import Peer, PeerSystem
 from tests.benchmark.compare.starts import wait_first_acknowledged
-from tests.benchmark.compare.system import until
 from tests.benchmark.requests import produce_request
 from tests.support.shell import wait_gone
+from tests.support.waiting import wait_until
 
 
 def test_a_peer_is_started_measured_and_ended(tmp_path: Path) -> None:
@@ -42,9 +42,7 @@ def test_a_peer_is_started_measured_and_ended(tmp_path: Path) -> None:
         with closing(Crowd([(system.address(system.leaders("t")[0]), request)])) as crowd:
             crowd.open(60)
             with crowd.slow(pause_seconds=0.01):
-                for _ in until(60, "the slow connections have not completed two requests"):
-                    if crowd.pieces_sent > 2 * PIECES * 60:
-                        break
+                wait_until(lambda: crowd.pieces_sent > 2 * PIECES * 60, "two slow requests each")
     assert all(port_is_free(node.client_port) for node in plan.nodes)
 
 

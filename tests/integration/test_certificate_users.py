@@ -16,8 +16,8 @@ from ottla.local.ports import free_ports
 from ottla.testing import Cluster
 from tests.support.certificates import Authority, Signed
 from tests.support.node_settings import CLUSTER_ID
+from tests.support.waiting import SECONDS_MAX
 
-SECONDS_MAX = 60
 SIZE = 50_000
 RULES = "RULE:^CN=([a-z]+)-service$/$1/U,DEFAULT"
 

@@ -19,6 +19,7 @@ from broker.common.internal.tls import dialling_context, listening_context
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from tests.support.shell import OTTLA
+from tests.support.waiting import SECONDS_MAX
 
 NODES = ("node-1", "node-2", "node-3")
 
@@ -95,7 +96,7 @@ def test_a_client_cannot_act_as_a_node(created: Any) -> None:
                 server.port,
                 "/test/Nothing",
                 tls=dialling_context(dialling),
-                connect_seconds_max=5,
+                connect_seconds_max=SECONDS_MAX,
                 window_bytes=1 << 16,
                 message_bytes_max=1_000,
             ) as call:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import time
 import urllib.request
-from collections.abc import Callable
 
 import confluent_kafka
 from prometheus_client.parser import text_string_to_metric_families
@@ -12,8 +10,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.testing import Cluster
+from tests.support.waiting import SECONDS_MAX, attempts
 
-SECONDS_MAX = 30
 RATE = "org_apache_kafka_producer_connection_creation_rate"
 TOTAL = "org_apache_kafka_producer_connection_creation_total"
 
@@ -42,10 +40,10 @@ def values(cluster: Cluster) -> dict[str, tuple[dict[str, str], float]]:
     return found
 
 
-def until(holds: Callable[[], bool], producer: confluent_kafka.Producer) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not holds():
-        assert time.monotonic() < deadline
+def produce_until_shown(cluster: Cluster, producer: confluent_kafka.Producer, metric: str) -> None:
+    for _ in attempts(metric, pause_seconds=0):
+        if metric in values(cluster):
+            return
         producer.produce("t", b"x")
         producer.poll(0.1)
 
@@ -56,7 +54,7 @@ def test_what_is_subscribed_to_is_shown_and_nothing_else() -> None:
         producer = confluent_kafka.Producer(
             {"bootstrap.servers": cluster.bootstrap, "client.id": "app"}
         )
-        until(lambda: TOTAL in values(cluster), producer)
+        produce_until_shown(cluster, producer, TOTAL)
         shown = values(cluster)
         assert shown.keys() == {RATE, TOTAL, "ottla_telemetry_client_info"}
         assert shown[TOTAL][1] >= 1
@@ -64,6 +62,6 @@ def test_what_is_subscribed_to_is_shown_and_nothing_else() -> None:
         assert info["client_software_name"] == "confluent-kafka-python"
         assert info["client_instance_id"] == shown[TOTAL][0]["client_instance_id"]
         subscribe(cluster, metrics="org.apache.kafka.producer.request.")
-        until(lambda: "org_apache_kafka_producer_request_latency_avg" in values(cluster), producer)
+        produce_until_shown(cluster, producer, "org_apache_kafka_producer_request_latency_avg")
         assert TOTAL not in values(cluster)
         assert producer.flush(SECONDS_MAX) == 0

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import confluent_kafka
@@ -24,8 +23,8 @@ from ottla.client import configs
 from ottla.client.admin import Admin
 from ottla.core.topic_configs import TOPIC_CONFIGS
 from ottla.testing import Cluster
+from tests.support.waiting import SECONDS_MAX, wait_until
 
-SECONDS_MAX = 30
 TOPIC, BROKER = ConfigResource.Type.TOPIC, ConfigResource.Type.BROKER
 SET, DELETE = AlterConfigOpType.SET, AlterConfigOpType.DELETE
 
@@ -100,13 +99,6 @@ def failure_of_sending(cluster: Cluster, topic: str, size: int) -> str | None:
     return None if outcome[0] is None else str(outcome[0].name())
 
 
-def eventually(what: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not what():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
 def test_a_topics_largest_batch_and_the_default_of_all_brokers(
     cluster: Cluster, admin: AdminClient
 ) -> None:
@@ -134,7 +126,7 @@ def test_more_replicas_than_there_are_can_be_asked_for(
     alter(admin, TOPIC, "safe", {"min.insync.replicas": "3"})
     cluster.kill(follower := (cluster.leader("safe", 0) % 3) + 1)
     try:
-        eventually(
+        wait_until(
             lambda: (
                 failure_of_sending(cluster, "safe", 10)
                 in ("NOT_ENOUGH_REPLICAS", "NOT_ENOUGH_REPLICAS_AFTER_APPEND")
@@ -143,7 +135,7 @@ def test_more_replicas_than_there_are_can_be_asked_for(
         # A client that had the dead broker as its controller would wait for it.
         another = AdminClient({"bootstrap.servers": cluster.bootstrap})
         alter(another, TOPIC, "safe", {"min.insync.replicas": None})
-        eventually(lambda: failure_of_sending(cluster, "safe", 10) is None)
+        wait_until(lambda: failure_of_sending(cluster, "safe", 10) is None)
     finally:
         cluster.restart(follower)
         cluster.wait_in_sync("safe")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 
 import confluent_kafka as ck
@@ -11,8 +10,8 @@ from confluent_kafka.admin import AdminClient
 
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
+from tests.support.waiting import SECONDS_MAX, attempts
 
-SECONDS_MAX = 60.0
 PARTITIONS = 6
 RECORDS = 600
 
@@ -55,9 +54,9 @@ class Members:
         self.consumers.pop(name).close()
 
     def poll_until(self, condition: Callable[[], bool]) -> None:
-        end = time.monotonic() + SECONDS_MAX
-        while not condition():
-            assert time.monotonic() < end, self.shares
+        for _ in attempts(lambda: self.shares, pause_seconds=0):
+            if condition():
+                return
             for consumer in self.consumers.values():
                 message = consumer.poll(0.01)
                 if message is not None:

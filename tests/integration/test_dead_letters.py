@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import closing
 
@@ -14,8 +13,8 @@ from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.model import NewTopic
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.testing import Cluster
+from tests.support.waiting import SECONDS_MAX, attempts
 
-SECONDS_MAX = 90
 STATE = "__share_group_state"
 REJECTED = b"Offset rejected by client."
 EXCEEDED = b"Offset delivery count exceeded the threshold."
@@ -67,9 +66,9 @@ def worker(cluster: Cluster, name: str) -> closing[ck.ShareConsumer]:
 
 
 def work(consumer: ck.ShareConsumer, deliveries: int) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while deliveries > 0:
-        assert time.monotonic() < deadline
+    for _ in attempts("all deliveries", pause_seconds=0):
+        if deliveries <= 0:
+            break
         for record in consumer.poll(0.2):
             consumer.acknowledge(record, ck.AcknowledgeType[record.value().split()[0].decode()])
             deliveries -= 1
@@ -81,19 +80,20 @@ def dead_letters(
 ) -> dict[str, tuple[int, int, bytes]]:
     """Return (offset, delivery count, cause) by value. `idle` must receive nothing meanwhile."""
     found: dict[str, tuple[int, int, bytes]] = {}
-    deadline = time.monotonic() + SECONDS_MAX
     settings = {
         "group.id": "reader",
         "enable.auto.commit": False,
         "topic.metadata.refresh.interval.ms": 500,
     }
     with closing(ck.Consumer({**cluster.client_config, **settings})) as reader:
-        while f"dlq.{name}" not in reader.list_topics(timeout=SECONDS_MAX).topics:
-            assert time.monotonic() < deadline
+        for _ in attempts("the dead letter topic", pause_seconds=0):
+            if f"dlq.{name}" in reader.list_topics(timeout=SECONDS_MAX).topics:
+                break
             assert not list(idle.poll(0.1))
         reader.assign([ck.TopicPartition(f"dlq.{name}", 0, 0)])
-        while len(found) < count:
-            assert time.monotonic() < deadline, found
+        for _ in attempts(lambda: found, pause_seconds=0):
+            if len(found) >= count:
+                break
             assert not list(idle.poll(0.1))
             for letter in reader.consume(count, 0.1):
                 if letter.error() is None:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import confluent_kafka
@@ -14,6 +13,9 @@ from confluent_kafka.admin import AdminClient
 from ottla.client.admin import Admin
 from ottla.client.model import OffsetSpec
 from ottla.testing import Cluster
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.default_leases
 
 MESSAGES = 200
 CONFIGS = {
@@ -73,13 +75,6 @@ def first_segments(cluster: Cluster, topic: str) -> list[int]:
     return found
 
 
-def eventually(holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
 def test_records_are_gone_for_readers_and_soon_from_every_disk(cluster: Cluster) -> None:
     filled(cluster, "gone")
     assert delete(cluster, "gone", 150) == 150
@@ -91,7 +86,7 @@ def test_records_are_gone_for_readers_and_soon_from_every_disk(cluster: Cluster)
     consumer.close()
     assert message is not None
     assert (message.error(), message.offset()) == (None, 150)
-    eventually(lambda: min(first_segments(cluster, "gone")) > 100)
+    wait_until(lambda: min(first_segments(cluster, "gone")) > 100)
 
 
 def test_kafka_python_deletes_to_the_end(cluster: Cluster) -> None:
@@ -160,4 +155,4 @@ def test_a_replica_that_stands_still_holds_the_answer_and_a_dead_one_does_not(
     cluster.start(other)
     cluster.wait_in_sync("still")
     assert delete(cluster, "still", 190) == 190
-    eventually(lambda: min(first_segments(cluster, "still")) > 150)
+    wait_until(lambda: min(first_segments(cluster, "still")) > 150)

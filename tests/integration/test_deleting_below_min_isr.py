@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import time
-
 import confluent_kafka
 
 from ottla.client import Admin
 from ottla.client.model import OffsetSpec
 from ottla.testing import Cluster
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 
 def write(cluster: Cluster, topic: str, acks: str) -> None:
     producer = confluent_kafka.Producer({**cluster.client_config, "acks": acks})
     producer.produce(topic, b"record")
-    assert producer.flush(30) == 0
+    assert producer.flush(SECONDS_MAX) == 0
 
 
 def test_all_committed_records_are_deleted_although_the_end_is_not_listed() -> None:
@@ -23,10 +22,7 @@ def test_all_committed_records_are_deleted_although_the_end_is_not_listed() -> N
         leader, _, follower = admin.describe_topic(topic).partitions[0].replicas
         write(cluster, topic, "all")
         with cluster.fill_disk(follower):
-            deadline = time.monotonic() + 30
-            while follower in admin.describe_topic(topic).partitions[0].isr:
-                assert time.monotonic() < deadline
-                time.sleep(0.1)
+            wait_until(lambda: follower not in admin.describe_topic(topic).partitions[0].isr)
             write(cluster, topic, "1")
             cluster.stop(leader)
             assert admin.deletable_ends([(topic, 0)]) == {(topic, 0): 1}

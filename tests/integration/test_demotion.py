@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import time
 from typing import Any
 
 import confluent_kafka
@@ -12,6 +11,7 @@ import confluent_kafka
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from tests.support.shell import OTTLA
+from tests.support.waiting import attempts
 
 SETTINGS: dict[str, str | int | bool] = {
     "auto.leader.rebalance.enable": False,
@@ -41,15 +41,13 @@ def wait_for_audit_entry(cluster: Cluster, resource_name: str) -> None:
         }
     )
     consumer.subscribe(["audit"])
-    deadline = time.monotonic() + 60
     try:
-        while time.monotonic() < deadline:
+        for _ in attempts(f"an audit entry about {resource_name}", pause_seconds=0):
             record = consumer.poll(0.5)
             if record is not None and resource_name.encode() in (record.value() or b""):
                 return
     finally:
         consumer.close()
-    raise AssertionError(f"the audit topic has no entry about {resource_name}")
 
 
 def test_a_demoted_broker_leads_nothing_until_it_is_promoted() -> None:

@@ -13,6 +13,7 @@ from ottla.client import Admin
 from ottla.testing import Cluster
 from tests.support.ledger import SteadyProducer, account, read_all
 from tests.support.readiness import wait_reported
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 DESCRIPTORS = 12
 """Fewer than a broker has open, and enough for the limit on open logs."""
@@ -27,15 +28,15 @@ def test_a_topic_that_is_created_without_descriptors_works_without_a_restart() -
         limits = resource.prlimit(cluster.pid(1), resource.RLIMIT_NOFILE)
         resource.prlimit(cluster.pid(1), resource.RLIMIT_NOFILE, (DESCRIPTORS, limits[1]))
         admin.create_topic("orders", 3, 1)
-        deadline = time.monotonic() + 30
-        while "of this broker's logs cannot be opened" not in cluster.log(1):
-            assert time.monotonic() < deadline, cluster.log(1)
-            time.sleep(0.1)
+        wait_until(
+            lambda: "of this broker's logs cannot be opened" in cluster.log(1),
+            lambda: cluster.log(1),
+        )
         assert "Too many open files" in cluster.log(1)
         resource.prlimit(cluster.pid(1), resource.RLIMIT_NOFILE, limits)
 
         with SteadyProducer(cluster.bootstrap, "orders", per_second=100) as producer:
-            producer.wait_every_key_after(time.monotonic(), 30)
+            producer.wait_every_key_after(time.monotonic(), SECONDS_MAX)
             ledger = producer.finish()
         wait_reported(cluster, 1, "cannot be opened", is_reported=False)
         account(ledger, asyncio.run(read_all(cluster.bootstrap, "orders")), once=False)

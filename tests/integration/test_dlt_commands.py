@@ -17,7 +17,8 @@ from ottla.dead_letters import headers as names
 from ottla.dead_letters import retry
 from ottla.dead_letters.reader import Reader
 from ottla.testing import Cluster
-from tests.support.queue_commands import SECONDS_MAX, Queue, eventually, ottla
+from tests.support.queue_commands import Queue, ottla
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 SETTINGS = {
     "offsets.topic.num.partitions": 1,
@@ -71,7 +72,7 @@ class Topics:
     def settle(self) -> None:
         """Markers are written after a commit has returned."""
         with Admin(self.bootstrap) as admin:
-            eventually(lambda: admin.list_transactions(["PrepareCommit", "PrepareAbort"]), [])
+            wait_until(lambda: not admin.list_transactions(["PrepareCommit", "PrepareAbort"]))
 
     def records(self):
         self.settle()
@@ -318,7 +319,7 @@ def test_the_record_of_a_share_group_is_read_from_its_topic(bootstrap, copies):
         for record in worker.poll(SECONDS_MAX):
             worker.reject(record)
         worker.commit()
-        eventually(lambda: queue.ottla(f"dlt show dlq.{name}").text.count("rejected by"), 2)
+        wait_until(lambda: queue.ottla(f"dlt show dlq.{name}").text.count("rejected by") == 2)
         queue.ottla(f"topic delete-records {name} --partition 0 --before 1")
         report = queue.ottla(f"dlt retry dlq.{name} --skip-unsendable --json").json
         assert (report["without_headers"], report["unsendable"]) == ((1, 0) if copies else (0, 1))

@@ -15,8 +15,8 @@ from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports, to_toml
 from ottla.local.ports import free_ports
 from ottla.testing import Cluster
 from tests.support.node_settings import CLUSTER_ID
+from tests.support.waiting import SECONDS_MAX
 
-SECONDS_MAX = 60
 SHA_512 = confluent.ScramMechanism.SCRAM_SHA_512
 
 

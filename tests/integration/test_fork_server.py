@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.operating import until
 from tests.support.shell import BIN, INSTALLED, OTTLA
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(BIN == INSTALLED, reason="only Linux has a fork server")
 
@@ -35,5 +35,5 @@ def test_a_command_is_forked_and_ends_when_its_proxy_is_killed(tmp_path):
                 return True
             return False
 
-        until(has_no_reader)
+        wait_until(has_no_reader)
     assert "fork_proxy.py" in command_line

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import itertools
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
 
@@ -19,8 +18,10 @@ from ottla.core.errors import ConfigError, OttlaError
 from ottla.local.health import active_controller
 from ottla.testing import Cluster, ErrorCode
 from tests.support.ledger import PATIENT_PRODUCER, Ledger, SteadyProducer, account, identity_of
+from tests.support.waiting import SECONDS_MAX, wait_until
 
-SECONDS_MAX = 60.0
+pytestmark = pytest.mark.default_leases
+
 NO_RETRIES = {"enable.idempotence": False, "retries": 0}
 _numbers = itertools.count()
 
@@ -42,13 +43,6 @@ def cluster(shared: Cluster) -> Iterator[Cluster]:
         shared.wait_serving(node)
 
 
-def until(is_true: Callable[[], object]) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not is_true():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-
-
 def new_topic(cluster: Cluster, *replicas: list[int]) -> str:
     """A topic with one partition for each list of replicas. All its leaders serve."""
     name = f"topic-{next(_numbers)}"
@@ -57,7 +51,7 @@ def new_topic(cluster: Cluster, *replicas: list[int]) -> str:
     admin.create_topics([topic])[name].result(SECONDS_MAX)
     for index in range(len(replicas)):
         wanted = {confluent_kafka.TopicPartition(name, index): OffsetSpec.latest()}
-        until(lambda w=wanted: not any(f.exception() for f in admin.list_offsets(w).values()))
+        wait_until(lambda w=wanted: not any(f.exception() for f in admin.list_offsets(w).values()))
     return name
 
 
@@ -158,7 +152,7 @@ def test_later_responses_wait_behind_a_delayed_one_and_the_records_are_intact(cl
                 topic, str(number), "key", on_delivery=lambda _, r: offsets.append(r.offset())
             )
         delay.wait()
-        until(lambda: [number for *_, number in records(cluster, topic)] == list(range(5)))
+        wait_until(lambda: [number for *_, number in records(cluster, topic)] == list(range(5)))
         assert producer.flush(0) == 5
     assert producer.flush(SECONDS_MAX) == 0
     assert offsets == list(range(5))
@@ -187,10 +181,10 @@ def test_a_slow_disk_of_a_follower_delays_acknowledgements_and_undo_ends_a_write
 def test_a_leader_with_a_full_disk_hands_over_and_returns(cluster):
     topic = new_topic(cluster, [2, 1, 3])
     with steady(cluster, topic) as producer:
-        until(producer.mark())
+        wait_until(producer.mark())
         with cluster.fill_disk(2):
-            until(lambda: 2 not in seen_by(cluster, 1, topic).isr)
-            until(producer.mark())
+            wait_until(lambda: 2 not in seen_by(cluster, 1, topic).isr)
+            wait_until(producer.mark())
     check_nothing_lost(cluster, topic, producer.ledger)
 
 
@@ -199,20 +193,20 @@ def test_an_isolated_leader_and_controller_is_replaced_and_hears_nothing(cluster
     others = sorted({1, 2, 3} - {alone})
     topic = new_topic(cluster, [alone, *others])
     with steady(cluster, topic) as producer:
-        until(producer.mark())
+        wait_until(producer.mark())
         cluster.partition(alone, others)
         is_written = producer.mark()
         # An acknowledgement before the failover would need replication across the partition.
-        until(lambda: is_written() or cluster.leader(topic, 0) != alone)
+        wait_until(lambda: is_written() or cluster.leader(topic, 0) != alone)
         assert {seen_by(cluster, node, topic).leader_id for node in others} != {alone}
         assert active_controller(cluster.address(others[0]), cluster.security) != alone
         outdated = seen_by(cluster, alone, topic)
         assert outdated.leader_id == alone
         cluster.heal()
-        until(is_written)
+        wait_until(is_written)
     check_nothing_lost(cluster, topic, producer.ledger)
     # The node is the preferred replica, so it may lead again at any moment.
-    until(lambda: seen_by(cluster, alone, topic).leader_epoch > outdated.leader_epoch)
+    wait_until(lambda: seen_by(cluster, alone, topic).leader_epoch > outdated.leader_epoch)
 
 
 def test_faults_reach_a_node_that_is_paused_or_starts_later(cluster):
@@ -230,7 +224,7 @@ def test_faults_reach_a_node_that_is_paused_or_starts_later(cluster):
     with cluster.fill_disk(node):
         cluster.start(node)
         assert error() == ErrorCode.INVALID_RECORD
-        until(lambda: error() == ErrorCode.KAFKA_STORAGE_ERROR)
+        wait_until(lambda: error() == ErrorCode.KAFKA_STORAGE_ERROR)
     assert send(producer_of(cluster), topic) == [0]
     assert fault.hits == 2
     assert len(records(cluster, topic)) == 1

@@ -26,6 +26,7 @@ from ottla.testing import Cluster
 from tests.support.certificates import Authority, Signed
 from tests.support.in_loop import in_loop
 from tests.support.topics import create_topic
+from tests.support.waiting import SECONDS_MAX
 
 SIZES = (0, 1, 5, 16_380, 16_384, 70_000, 1 << 20, 5 << 20)
 BYTES_MAX = 8 << 20
@@ -79,7 +80,7 @@ def our_call(port: int, tls: ssl.SSLContext | None = None, method: str = "Stream
         port,
         f"/test.Echo/{method}",
         tls=tls,
-        connect_seconds_max=5,
+        connect_seconds_max=SECONDS_MAX,
         window_bytes=1 << 20,
         message_bytes_max=BYTES_MAX,
     )

@@ -17,7 +17,6 @@ import shutil
 import ssl
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -26,10 +25,13 @@ import yaml
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
 from ottla.local.ports import free_ports
+from tests.support.paths import ROOT
+from tests.support.waiting import attempts
 
-pytestmark = [pytest.mark.scenario, pytest.mark.long]
+HAS_PROGRAMS = all(map(shutil.which, ("kube-apiserver", "kubectl", "etcd")))
+pytestmark = [pytest.mark.scenario, pytest.mark.needs("kubectl" if HAS_PROGRAMS else "micromamba")]
 
-KUBERNETES = Path(__file__).parents[2] / "deploy" / "kubernetes"
+KUBERNETES = ROOT / "deploy" / "kubernetes"
 NAMESPACE = "streams"
 PACKAGES = ("kubernetes-server=1.34", "kubernetes-client=1.34", "etcd")
 
@@ -39,18 +41,15 @@ def running(command, environment, log):
     with log.open("ab") as file:
         process = subprocess.Popen(command, env=environment, stdout=file, stderr=file)
 
-    def wait_until(is_so):
-        deadline = time.monotonic() + 120
-        while True:
+    def wait_ready(is_so):
+        for _ in attempts(lambda: log.read_text()[-3_000:], seconds_max=120, pause_seconds=0.5):
             with contextlib.suppress(OSError):
                 if is_so():
                     return
             assert process.poll() is None, log.read_text()[-3_000:]
-            assert time.monotonic() < deadline, log.read_text()[-3_000:]
-            time.sleep(0.5)
 
     try:
-        yield wait_until
+        yield wait_ready
     finally:
         process.kill()
         process.wait()
@@ -79,9 +78,7 @@ class Api:
 def api(tmp_path_factory):
     """An API server with the secure overlay. A pod that is not "restricted" is an error."""
     home = tmp_path_factory.mktemp("kubernetes")
-    if not all(map(shutil.which, ("kube-apiserver", "kubectl", "etcd"))):
-        if not shutil.which("micromamba"):
-            pytest.skip("needs kube-apiserver, kubectl and etcd, or micromamba")
+    if not HAS_PROGRAMS:
         install = ["micromamba", "create", "-q", "-y", "-p", home / "env", "-c", "conda-forge"]
         subprocess.run([*install, *PACKAGES], check=True)
     environment = {
@@ -127,9 +124,11 @@ def api(tmp_path_factory):
     ready = ["kubectl", "get", "--raw=/readyz"]
     with (
         running(etcd, environment, home / "etcd.log"),
-        running(apiserver, environment, home / "apiserver.log") as until,
+        running(apiserver, environment, home / "apiserver.log") as wait_ready,
     ):
-        until(lambda: not subprocess.run(ready, env=environment, capture_output=True).returncode)
+        wait_ready(
+            lambda: not subprocess.run(ready, env=environment, capture_output=True).returncode
+        )
         api.kubectl("create", "namespace", NAMESPACE)
         api.kubectl("label", "namespace", NAMESPACE, "pod-security.kubernetes.io/warn=restricted")
         api.run(KUBERNETES / "certificates.sh", NAMESPACE, home / "certs")
@@ -237,8 +236,8 @@ def test_a_node_with_the_settings_of_the_pods_admits_only_the_administrator(api,
     password, service = api.secret("ottla-admin")["password"], f"ottla.{NAMESPACE}.svc"
     for options in (["--initialize"], []):
         command = ["ottla-server", *options]
-        with running(command, api.environment | variables, tmp_path / "node.log") as until:
-            until(lambda: status("/health/ready") == 200)
+        with running(command, api.environment | variables, tmp_path / "node.log") as wait_ready:
+            wait_ready(lambda: status("/health/ready") == 200)
             assert [status("/metrics"), status("/metrics", f"Bearer {token}")] == [401, 200]
             assert status("/v1/topics", basic(b"guess"), service) == 401
             assert status("/v1/topics", basic(password), service) == 200

@@ -9,9 +9,9 @@ from controller.settings import ControllerSettings
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from tests.support.control_plane import CLUSTER, BrokerNode, ControllerNode
 from tests.support.memory_metadata_log import MemoryQuorum
+from tests.support.waiting import SECONDS_MAX
 
 THROTTLED = "leader.replication.throttled.replicas"
-SECONDS_MAX = 60
 VALUE = ",".join(f"{index}:1" for index in range(700_000))
 
 

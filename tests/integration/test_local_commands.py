@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from ottla.local.processes import process_started
-from tests.support.operating import until
+from tests.support.local_user import user as user
 from tests.support.shell import (
     OTTLA,
     SECONDS_MAX,
@@ -29,14 +29,7 @@ from tests.support.shell import (
     heed_interrupts,
     wait_gone,
 )
-
-
-@pytest.fixture
-def user(tmp_path: Path) -> Iterator[User]:
-    user = User(tmp_path)
-    yield user
-    for state in tmp_path.glob("*/cluster.json"):
-        user.ottla("down", "--delete", "--data", str(state.parent))
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -67,7 +60,7 @@ def test_the_life_of_a_cluster(user: User) -> None:
     assert seen["topics"][0]["records"] == 3
     http = [broker["http"] for broker in seen["brokers"]]
     for address in http:
-        with urllib.request.urlopen(f"http://{address}/metrics", timeout=10) as response:
+        with urllib.request.urlopen(f"http://{address}/metrics", timeout=SECONDS_MAX) as response:
             assert b"ottla_node_ready" in response.read()
     from_afar = user.well("status", "--json", "--bootstrap", started["bootstrap"]).json
     assert [broker["http"] for broker in from_afar["brokers"]] == http
@@ -288,4 +281,4 @@ def test_a_node_whose_folder_was_deleted_returns_with_the_next_start(user: User)
     assert [voter["node"] for voter in voters] == [1, 2, 3]
     read = user.well("consume", "orders", "--from-beginning", "--max-messages", "1")
     assert read.output == "one\n"
-    until(lambda: user.ottla("doctor").code == 0)
+    wait_until(lambda: user.ottla("doctor").code == 0)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import confluent_kafka
@@ -12,15 +10,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from ottla.testing import Cluster
-
-SECONDS_MAX = 60
-
-
-def until(holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 
 def read_all(cluster: Cluster, count: int) -> list[bytes]:
@@ -72,7 +62,7 @@ def test_nothing_is_lost_by_moving(tmp_path: Path) -> None:
         there = next(path for path in paths if path != here)
         move_to(there)
         send(2_000)
-        until(lambda: is_in(there) and not (there / "moved-0" / "moving").exists())
+        wait_until(lambda: is_in(there) and not (there / "moved-0" / "moving").exists())
         send(100)
         move_to(here)
         cluster.kill(1)

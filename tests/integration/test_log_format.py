@@ -24,8 +24,9 @@ from storage.manager import LogManager
 from storage.vfs import OsVfs
 from tests.fixtures.make_log_format import CLUSTER_ID, CONFIG, NODE_ID, TIMESTAMP_MS, TOPICS
 from tests.support.disk import batch
+from tests.support.paths import ROOT
 
-FIXTURE = Path(__file__).parents[1] / "fixtures" / "log-format-1"
+FIXTURE = ROOT / "tests" / "fixtures" / "log-format-1"
 EXPECTED: dict[str, Any] = json.loads(FIXTURE.with_suffix(".json").read_text("utf-8"))
 
 

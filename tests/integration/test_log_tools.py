@@ -13,6 +13,7 @@ from confluent_kafka.cimpl import NewTopic
 
 from ottla.cli.main import run
 from ottla.testing import Cluster
+from tests.support.waiting import SECONDS_MAX
 
 SMALL = {"segment.bytes": "20000"}
 
@@ -53,8 +54,8 @@ def test_nothing_is_found_in_a_sound_cluster(
             producer.produce("busy", key=f"{number % 10}", value=bytes(200))
             number += 1
             if number % 200 == 0:
-                producer.flush(30)
-        producer.flush(30)
+                producer.flush(SECONDS_MAX)
+        producer.flush(SECONDS_MAX)
 
     writer = threading.Thread(target=write)
     writer.start()

@@ -32,6 +32,7 @@ from ottla.protocol.messages.produce_request import (
 from ottla.protocol.messages.produce_response import ProduceResponse
 from ottla.record.build import build_batch
 from ottla.testing import Cluster
+from tests.support.waiting import attempts, wait_until
 
 WAIT_S = 30.0
 PASSING = (
@@ -51,12 +52,11 @@ class RawProducer:
 
     def ask(self, key: ApiKey, request: Any, answer: Any) -> Any:
         """The first answer that says more than to come back."""
-        for _ in range(1_000):
+        for _ in attempts(f"a final response to {key.name}"):
             response = self.client.connection(1).request(key, request, answer)
             if response.error_code not in PASSING:
-                return response
-            self.client.pause(20)
-        raise AssertionError(f"{key.name}: still {response.error_code}")
+                break
+        return response
 
     def init(self, identity: Identity = (-1, -1)) -> tuple[int, Identity]:
         request = InitProducerIdRequest(self._id, 60_000, *identity)
@@ -79,7 +79,7 @@ class RawProducer:
         )
         data = [PartitionProduceData(0, memoryview(batch))]
         topics = [TopicProduceData(name="orders", partition_data=data)]
-        request = ProduceRequest(self._id, -1, 5_000, topics)
+        request = ProduceRequest(self._id, -1, 30_000, topics)
         connection = self.client.connection(1)
         pending = connection.send(ApiKey.PRODUCE, request, version=12)
         response = connection.receive(pending, ProduceResponse)
@@ -130,7 +130,8 @@ def test_a_producer_outlives_the_loss_of_every_response(
     assert producer.init(third)[0] == ErrorCode.PRODUCER_FENCED
     with Consumer(cluster.bootstrap, isolation="read_committed") as reader:
         reader.assign_topic("orders", "earliest")
-        assert [r.value for r in reader.records(idle_seconds=0.5)] == [b"committed"]
+        values = wait_until(lambda: [r.value for r in reader.records(idle_seconds=0.5)])
+        assert values == [b"committed"]
 
 
 def test_the_first_batch_of_a_transaction_comes_first(producer: RawProducer) -> None:

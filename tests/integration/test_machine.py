@@ -8,18 +8,17 @@ import re
 import signal
 import socket
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-
-import pytest
 
 from ottla.client.admin import Admin
 from ottla.local.health import brokers_seen
 from ottla.local.plan import ClusterPlan, plan_ports, to_toml
+from tests.support.paths import ROOT
 from tests.support.shell import BIN, SECONDS_MAX, User, first_port, wait_gone
+from tests.support.waiting import wait_until
 
-MANUAL = (Path(__file__).parents[2] / "docs" / "production.md").read_text("utf-8")
+MANUAL = (ROOT / "docs" / "production.md").read_text("utf-8")
 IDS = {1, 1001, 2001}
 
 
@@ -28,13 +27,6 @@ def in_manual(beginning: str) -> list[str]:
     found = re.search(rf"{beginning}[^`\n#]*", MANUAL)
     assert found is not None
     return found[0].split()
-
-
-def until(is_true: Callable[[], object]) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not is_true():
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
 
 
 class Machine:
@@ -77,14 +69,16 @@ class Machine:
         }
 
     def wait_serving(self, starts: int) -> None:
-        until(lambda: len(re.findall(r"(?m)^ottla-server node \d+ serves", self.output)) == starts)
+        wait_until(
+            lambda: len(re.findall(r"(?m)^ottla-server node \d+ serves", self.output)) == starts
+        )
 
 
 def test_a_machine_restarts_a_killed_broker_and_stops_cleanly(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     with machine.run("--initialize") as process:
         machine.wait_serving(3)
-        until(lambda: brokers_seen(machine.address) == IDS)
+        wait_until(lambda: brokers_seen(machine.address) == IDS)
         with Admin(machine.address) as admin:
             found = {(one.port, one.rack) for one in admin.describe_cluster().brokers}
         assert found == {(machine.port + number, "machine-1") for number in range(3)}
@@ -120,7 +114,6 @@ def test_a_restart_prepares_no_lost_metadata_folder(tmp_path: Path) -> None:
     assert "holds no metadata of a controller" in machine.output
 
 
-@pytest.mark.long
 def test_a_machine_with_one_certificate_loses_a_broker_as_the_manual_says(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     *command, names = in_manual("certs create --node")

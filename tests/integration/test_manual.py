@@ -29,10 +29,14 @@ from ottla.cli.main import build_app
 from ottla.client import Producer
 from ottla.local.plan import ClusterPlan, plan_ports, to_toml
 from ottla.testing import Cluster
+from tests.support.code_blocks import blocks
 from tests.support.first_application import session
+from tests.support.paths import ROOT
 from tests.support.shell import BIN, INSTALLED, User, first_port
+from tests.support.waiting import SECONDS_MAX
 
-ROOT = Path(__file__).parents[2]
+pytestmark = pytest.mark.default_leases
+
 README = ROOT / "README.md"
 CONCEPTS = ROOT / "docs" / "concepts.md"
 BACKUP = ROOT / "docs" / "backup.md"
@@ -55,11 +59,6 @@ WITH_USERS = (
 """Their commands need a secure cluster."""
 ELSEWHERE = ("make ", "pip ", "uv ", "git ", "docker ", "kubectl ", "mvn ", "deploy/", "source ")
 """Programs that are run by hand, by CI, by tests/compose or tests/conformance."""
-SECONDS_MAX = 60.0
-
-
-def blocks(file: Path, language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```", file.read_text("utf-8"), re.M | re.S)
 
 
 def commands(text: str) -> list[str]:

@@ -15,9 +15,9 @@ from tests.support.operating import (
     read,
     reported,
     unmount,
-    until,
     write,
 )
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.scenario
 
@@ -102,7 +102,7 @@ def test_a_disk_that_returns_after_an_accepted_loss_keeps_its_records(cluster, t
 
     for folder in log_directory(cluster, 1).glob("*-diverged"):
         shutil.rmtree(folder)
-    until(lambda: problems_at(cluster.http_address(1), "") == [])
+    wait_until(lambda: problems_at(cluster.http_address(1), "") == [])
 
 
 def test_a_partition_waits_for_one_of_two_directories(tmp_path):
@@ -144,7 +144,7 @@ def test_a_removed_folder_can_be_put_back_or_given_up():
         (cluster.directory / "elsewhere").rename(moved)
         cluster.start(1)
         assert read(cluster, topics[0]) == RECORDS
-        until(lambda: problems_at(cluster.http_address(1), ""))
+        wait_until(lambda: problems_at(cluster.http_address(1), ""))
         documented(cluster, "ottla leader elect --unclean")
         write(cluster, topics[1], [7])
         assert read(cluster, topics[1]) == [(0, 7)]
@@ -179,7 +179,7 @@ def test_old_segments_that_are_removed_on_one_broker_stay_on_the_others(cluster)
 
 def test_all_disks_that_turn_up_after_an_accepted_loss_are_served_again(cluster, topic):
     start_without_disks(cluster)
-    until(lambda: "EMPTY" in documented(cluster, "ottla leader elect --unclean --dry-run"))
+    wait_until(lambda: "EMPTY" in documented(cluster, "ottla leader elect --unclean --dry-run"))
     documented(cluster, "ottla leader elect --unclean")
     cluster.wait_in_sync(topic)
     cluster.stop_all()

@@ -17,9 +17,11 @@ from tests.support.operating import (
     read,
     reported,
     second_process,
-    until,
     write,
 )
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.default_leases
 
 RECORDS = list(enumerate(range(100)))
 
@@ -61,10 +63,10 @@ def test_a_second_process_with_a_live_id_is_refused(cluster, topic, tmp_path, ha
     if has_copy_of_disk:
         shutil.copytree(log_directory(cluster, node_id), tmp_path / "log")
     with running(second_process(cluster, node_id, tmp_path)):
-        until(lambda: "has the same node.id" in logged(tmp_path))
+        wait_until(lambda: "has the same node.id" in logged(tmp_path))
         assert read(cluster, topic) == RECORDS
         cause = f"broker {node_id} runs at"  # the refusal of an earlier test is still reported
-        active = until(
+        active = wait_until(
             lambda: [
                 one
                 for one in cluster.node_ids
@@ -81,10 +83,12 @@ def test_a_node_whose_id_was_taken_during_a_pause_gets_it_back(cluster, topic, t
     process_id = cluster.pid(node_id)
     cluster.pause(node_id)
     with running(second_process(cluster, node_id, tmp_path)):
-        until(lambda: f"node {node_id} serves" in logged(tmp_path))
+        wait_until(lambda: f"node {node_id} serves" in logged(tmp_path))
         cluster.resume(node_id)
-        until(lambda: "waits to register again" in cluster.log(node_id))
-        until(lambda: "duplicate_node_id: " in cluster.log(node_id).rpartition("register again")[2])
+        wait_until(lambda: "waits to register again" in cluster.log(node_id))
+        wait_until(
+            lambda: "duplicate_node_id: " in cluster.log(node_id).rpartition("register again")[2]
+        )
     cluster.wait_serving(node_id)
     assert read(cluster, topic) == RECORDS
     assert cluster.pid(node_id) == process_id
@@ -107,11 +111,11 @@ def test_brokers_ignore_a_controller_of_another_cluster(cluster, tmp_path):
         controller_quorum_voters=f"3@{raft}",
     )
     with running(stranger):
-        until(lambda: "active controller, epoch" in logged(tmp_path))
+        wait_until(lambda: "active controller, epoch" in logged(tmp_path))
         with Admin(cluster.address(1)) as admin:
             active = admin.describe_quorum().leader_id
         cluster.pause(active)
-        assert until(lambda: "foreign_controller" in kinds(cluster, 3 - active))
+        assert wait_until(lambda: "foreign_controller" in kinds(cluster, 3 - active))
         cluster.resume(active)
         write(cluster, topic, range(100))
         assert "belongs to cluster c3Rh" in reported(cluster, 3 - active, "foreign_controller")
@@ -146,7 +150,7 @@ def test_a_controller_reports_that_its_folder_is_gone(cluster):
     folder = cluster.directory / "node-1" / "metadata"
     folder.rename(folder.with_name("elsewhere"))
     try:
-        until(lambda: "metadata_removed" in kinds(cluster, 1))
+        wait_until(lambda: "metadata_removed" in kinds(cluster, 1))
     finally:
         folder.with_name("elsewhere").rename(folder)
-    until(lambda: "metadata_removed" not in kinds(cluster, 1))
+    wait_until(lambda: "metadata_removed" not in kinds(cluster, 1))

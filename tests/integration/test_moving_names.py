@@ -8,27 +8,29 @@ from pathlib import Path
 import confluent_kafka
 import pytest
 
+from ottla.local.ports import free_ports
 from ottla.testing import Cluster
 from tests.support.names import Names
 from tests.support.topics import create_topic
 
-INTERNAL, RAFT = 7_001, 7_002
+pytestmark = pytest.mark.root
+
 SECONDS_MAX = 20.0
-"""For a restart with all replicas in sync again: 3 s where nothing else runs."""
+"""A restart takes 3 s. By default, gRPC would keep the old address of a name for 30 s."""
 
 
-@pytest.mark.root
 def test_a_rolling_restart_gives_every_node_another_address(tmp_path: Path) -> None:
     names = Names(tmp_path, {f"node-{number}": f"127.0.0.1{number}" for number in (1, 2, 3)})
 
     def restart_all() -> None:
+        internal, raft = free_ports(2)
         settings = {
             "allow.plaintext": True,
-            "internal.listener": f"node-{{node.id}}:{INTERNAL}",
-            "raft.listener": f"node-{{node.id}}:{RAFT}",
-            "controller.quorum.voters": ",".join(f"{n}@node-{n}:{RAFT}" for n in (1, 2, 3)),
+            "internal.listener": f"node-{{node.id}}:{internal}",
+            "raft.listener": f"node-{{node.id}}:{raft}",
+            "controller.quorum.voters": ",".join(f"{n}@node-{n}:{raft}" for n in (1, 2, 3)),
             "controller.quorum.bootstrap.servers": ",".join(
-                f"node-{n}:{INTERNAL}" for n in (1, 2, 3)
+                f"node-{n}:{internal}" for n in (1, 2, 3)
             ),
         }
         with Cluster(brokers=3, settings=settings) as cluster:

@@ -8,8 +8,7 @@ import shutil
 import socket
 import ssl
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -24,11 +23,11 @@ from ottla.testing import Cluster
 from tests.support.certificates import Authority, Signed
 from tests.support.shell import first_port
 from tests.support.topics import create_topic
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 pytestmark = pytest.mark.scenario
 
 NODES = 3
-SECONDS_MAX = 60
 NAMES = (*(f"DNS:node-{number}" for number in range(1, NODES + 1)), "IP:127.0.0.1")
 RENEWED = "new connections use the new certificate for "
 
@@ -48,13 +47,6 @@ def put_secret(signed: Signed, folder: Path) -> None:
     shutil.copy(signed.key, version / "tls.key")
     (folder / "new").symlink_to(version.name)
     os.replace(folder / "new", folder / "data")
-
-
-def wait(what: str, is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not is_so():
-        assert time.monotonic() < deadline, f"{what}: not within {SECONDS_MAX} s"
-        time.sleep(0.2)
 
 
 def shown(port: int, signed: Signed | None = None) -> bytes:
@@ -105,13 +97,14 @@ def load(bootstrap: str, authorities: Path) -> Iterator[None]:
     thread = threading.Thread(target=send)
     thread.start()
     try:
+        wait_until(lambda: delivered[0], lambda: errors)
         yield
+        wait_until(lambda: delivered[0] > 100, lambda: errors)
     finally:
         stop.set()
         thread.join()
     assert producer.flush(SECONDS_MAX) == 0
     assert errors == []
-    assert delivered[0] > 100
 
 
 def test_all_certificates_of_a_cluster_are_replaced_under_load(tmp_path: Path) -> None:
@@ -140,18 +133,20 @@ def test_all_certificates_of_a_cluster_are_replaced_under_load(tmp_path: Path) -
     with Cluster(directory=tmp_path / "cluster") as cluster:
 
         def wait_renewed(purpose: str, times: int) -> None:
-            wait(
-                f"all nodes have renewed the certificate for {purpose} {times} times",
+            wait_until(
                 lambda: all(
                     cluster.log(node).count(RENEWED + purpose) == times for node in cluster.node_ids
                 ),
+                f"all nodes have renewed the certificate for {purpose} {times} times",
+                pause_seconds=0.2,
             )
 
         def wait_shown(ports: list[int], signed: Signed) -> None:
             for port in ports:
-                wait(
-                    f"port {port} shows {signed.certificate}",
+                wait_until(
                     lambda port=port: shown(port, signed) == content(signed),
+                    f"port {port} shows {signed.certificate}",
+                    pause_seconds=0.2,
                 )
 
         client_ports = [10 * secure + node.node_id for node in plan.nodes]
@@ -172,9 +167,10 @@ def test_all_certificates_of_a_cluster_are_replaced_under_load(tmp_path: Path) -
             # A file that is broken changes nothing.
             certificate = (clients / "data" / "tls.crt").resolve()
             certificate.write_text("no certificate")
-            wait(
-                "all nodes name the broken file",
+            wait_until(
                 lambda: all(str(clients) in cluster.log(node) for node in cluster.node_ids),
+                "all nodes name the broken file",
+                pause_seconds=0.2,
             )
             wait_shown(client_ports, second)
             certificate.write_bytes(second.certificate.read_bytes())

@@ -20,7 +20,7 @@ from ottla.client import Admin, Producer, TransactionalProducer
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.testing import Cluster
-from tests.integration.test_audit_log import events
+from tests.support.audit_events import events
 from tests.support.node_settings import CLUSTER_ID
 
 SECRET = "hunter2-hunter2"

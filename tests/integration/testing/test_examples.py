@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 
 import pytest
 
-from tests.integration.test_manual import BIN, ROOT, SECONDS_MAX, blocks
+from tests.support.code_blocks import blocks
+from tests.support.paths import ROOT
+from tests.support.shell import BIN
+from tests.support.waiting import SECONDS_MAX
 
 PAGE = ROOT / "docs" / "testing.md"
 LAST_TEST = """
@@ -24,7 +26,7 @@ def test_the_python_examples_pass(pytester: pytest.Pytester) -> None:
     pytester.runpytest_subprocess().assert_outcomes(passed=5)
 
 
-@pytest.mark.skipif(shutil.which("node") is None, reason="needs Node.js")
+@pytest.mark.needs("node")
 def test_the_javascript_example_runs() -> None:
     (example,) = blocks(PAGE, "js")
     output = subprocess.check_output(
