@@ -18,6 +18,10 @@ from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from tests.chaos.moves.counted import RECEIVED, Counted
 from tests.support.shell import OTTLA
+from tests.support.waiting import attempts
+
+pytestmark = pytest.mark.scenario
+
 
 SECONDS_MAX = 120.0
 PARTITIONS = 6
@@ -94,12 +98,12 @@ def read_keys(cluster: Cluster, topic: str, wanted: int) -> list[int]:
     consumer.assign([ck.TopicPartition(topic, index, 0) for index in range(PARTITIONS)])
     keys: list[int] = []
     idle = 0
-    while idle < 20 and len(keys) < 10 * wanted:
+    for _ in attempts(f"{wanted} records", pause_seconds=0):
         messages = consumer.consume(1_000, 0.2)
         keys += [int(m.key() or b"") for m in messages if m.error() is None]
         idle = 0 if messages else idle + 1
-        if len(keys) >= wanted:
-            idle = max(idle, 15)
+        if len(keys) >= wanted and idle >= 5:  # the idle polls would find duplicates
+            break
     consumer.close()
     return keys
 
@@ -109,7 +113,6 @@ def placed(cluster: Cluster, topic: str) -> set[int]:
         return {b for p in admin.describe_topic(topic).partitions for b in p.replicas}
 
 
-@pytest.mark.scenario
 def test_a_loaded_topic_moves_and_comes_back(cluster: Cluster, tmp_path: Path) -> None:
     start = json.dumps({"version": 1, "partitions": []})
     with Admin(cluster.bootstrap) as admin:
@@ -153,7 +156,6 @@ def test_a_loaded_topic_moves_and_comes_back(cluster: Cluster, tmp_path: Path) -
     assert len(keys) == len(set(keys))
 
 
-@pytest.mark.scenario
 def test_a_broker_is_emptied_and_filled_with_a_command_each(cluster: Cluster) -> None:
     with Admin(cluster.bootstrap) as admin:
         admin.create_topic("spread", partitions=8, replication_factor=3)
@@ -170,7 +172,6 @@ def test_a_broker_is_emptied_and_filled_with_a_command_each(cluster: Cluster) ->
         assert "50000000" not in settings  # the throttle is taken away
 
 
-@pytest.mark.scenario
 def test_the_throttle_and_the_bytes_said_are_true_by_the_bytes_counted(
     cluster: Cluster, tmp_path: Path
 ) -> None:

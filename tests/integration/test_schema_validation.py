@@ -1,7 +1,6 @@
 """A real producer, and topics that demand a schema of the cluster's registry."""
 
 import json
-import time
 from urllib.request import Request, urlopen
 
 import confluent_kafka
@@ -11,6 +10,7 @@ from ottla.client import Admin
 from ottla.core.errors import ErrorCode
 from ottla.schemas.wire import frame
 from ottla.testing import Cluster
+from tests.support.waiting import wait_until
 
 SECONDS_MAX = 60
 
@@ -23,9 +23,7 @@ def call(cluster, method, path, body=None):
         return json.load(response)
 
 
-@pytest.mark.parametrize(
-    "brokers", [1, pytest.param(3, marks=[pytest.mark.scenario, pytest.mark.long])]
-)
+@pytest.mark.parametrize("brokers", [1, 3])
 def test_a_topic_accepts_only_the_schemas_of_its_subject(brokers):
     with Cluster(brokers=brokers) as cluster, Admin(cluster.bootstrap) as admin:
         for topic, level in (("ids", "id"), ("contents", "full")):
@@ -60,7 +58,4 @@ def test_a_topic_accepts_only_the_schemas_of_its_subject(brokers):
         assert "record 0: the value names schema 1, which is not registered" in log
         assert admin.list_offsets({("contents", 0): -1})["contents", 0].offset == 2
         call(cluster, "DELETE", "/subjects/ids-value")
-        deadline = time.monotonic() + SECONDS_MAX
-        while errors("ids", frame(schema_id, b"\2x")) != refused:
-            assert time.monotonic() < deadline
-            time.sleep(0.1)
+        wait_until(lambda: errors("ids", frame(schema_id, b"\2x")) == refused)
