@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -38,6 +38,7 @@ from ottla.core.identifiers import Uuid
 from ottla.record.build import build_batch
 from storage.manager import LogManager
 from storage.vfs import OsVfs
+from tests.support.waiting import SECONDS_MAX
 
 CLUSTER_ID = "cluster-of-the-test-22"
 TOPIC = "events"
@@ -264,7 +265,7 @@ async def produce(partition: Partition, *values: bytes, acks: int = -1) -> Appen
     """Append one batch and, with acks=all, wait until it is committed."""
     appended = partition.append(batch_of(*values), acks=acks)
     if acks == -1:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(SECONDS_MAX):
             await partition.wait_committed(appended.last_offset + 1, appended.leader_epoch)
     elif acks == 1:
         await wait_written(partition, appended.last_offset + 1, appended.leader_epoch)
@@ -289,10 +290,3 @@ def content(partition: Partition) -> bytes:
             offset = base + delta + 1
             position += length + 12
     return bytes(read)
-
-
-async def until(condition: Callable[[], bool], seconds: float = 10) -> None:
-    """Let the loop run until `condition` holds."""
-    async with asyncio.timeout(seconds):
-        while not condition():  # noqa: ASYNC110 — what is awaited has no event
-            await asyncio.sleep(0.005)

@@ -27,6 +27,7 @@ from broker.api.network.listener import Listener, Server
 from broker.api.network.tls import server_context
 from broker.api.security.authorizer import AllowAll
 from broker.common.measures import ErrorCounts
+from ottla.core.clock import Clock, ManualClock
 from ottla.core.errors import ConfigError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchRequest
@@ -43,6 +44,7 @@ from ottla.protocol.messages.produce_request import (
     TopicProduceData,
 )
 from ottla.protocol.messages.produce_response import ProduceResponse
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
 LIMITS = NetworkLimits(drain_ms_max=1_000)
@@ -123,13 +125,16 @@ class Handlers:
 
 @asynccontextmanager
 async def serving(
-    limits: NetworkLimits = LIMITS, context: ssl.SSLContext | None = None
+    limits: NetworkLimits = LIMITS,
+    context: ssl.SSLContext | None = None,
+    clock: Clock | None = None,
 ) -> AsyncIterator[tuple[Handlers, Server]]:
     handlers = Handlers()
     server = Server(
         [Listener("CLIENTS", "127.0.0.1", 0, context and (lambda: context))],
         Dispatcher(handlers.specs(), SERVICES),
         limits,
+        clock,
     )
     await server.start()
     async with asyncio.TaskGroup() as tasks:
@@ -168,7 +173,7 @@ class Client:
 
     async def answer(self) -> tuple[int, bytes]:
         """Correlation id and body (after the empty tagged fields of the header)."""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(SECONDS_MAX):
             size, correlation_id = struct.unpack(">ii", await self.reader.readexactly(8))
             return correlation_id, (await self.reader.readexactly(size - 4))[1:]
 
@@ -176,7 +181,7 @@ class Client:
         return [(await self.answer())[0] for _ in range(count)]
 
     async def is_closed(self) -> bool:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(SECONDS_MAX):
             try:
                 return await self.reader.read(1) == b""
             except ConnectionError:
@@ -205,12 +210,6 @@ def fetch(number: int) -> bytes:
     return frame(ApiKey.FETCH, 12, number, FetchRequest().encode(12))
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110  (what it waits for is not this loop's doing)
-            await asyncio.sleep(0.001)
-
-
 def run(test: Callable[[], Awaitable[None]]) -> None:
     async def main() -> None:
         await test()
@@ -225,11 +224,11 @@ def test_answers_leave_in_request_order_whatever_the_order_of_completion() -> No
             kinds = ["now", "wait", "now", "wait", "coroutine", "wait", "none", "now"]
             client.send(*[heartbeat(number, kind) for number, kind in enumerate(kinds)])
             assert await client.numbers(1) == [0]
-            await until(lambda: len(handlers.served) == len(kinds))
+            await async_wait_until(lambda: len(handlers.served) == len(kinds))
             handlers.release(5)
             handlers.release(3)
             handlers.coroutines_end.set()
-            await until(lambda: handlers.coroutines_done == 1)
+            await async_wait_until(lambda: handlers.coroutines_done == 1)
             handlers.release(1)
             assert await client.numbers(6) == [1, 2, 3, 4, 5, 7]
             client.send(heartbeat(8))
@@ -286,11 +285,11 @@ def test_abuse_closes_its_connection_with_one_log_line_and_disturbs_nobody(
         async with serving() as (handlers, server):
             other = await Client.connect(server)
             other.send(heartbeat(100, "wait"))
-            await until(lambda: handlers.served == [100])
+            await async_wait_until(lambda: handlers.served == [100])
             client = await Client.connect(server)
             client.send(heartbeat(1), heartbeat(2, "wait"), data, heartbeat(3))
             assert await client.numbers(1) == [1]
-            await until(lambda: 2 in handlers.waiting)
+            await async_wait_until(lambda: 2 in handlers.waiting)
             handlers.release(2)
             assert await client.numbers(1) == [2]  # earlier requests still get their answers
             assert await client.is_closed()
@@ -315,7 +314,7 @@ def test_a_request_cut_in_half_is_one_log_line(caplog: pytest.LogCaptureFixture)
             assert await client.numbers(1) == [1]
             await asyncio.sleep(0.01)
             client.writer.close()
-            await until(lambda: server.connection_count == 0)
+            await async_wait_until(lambda: server.connection_count == 0)
 
     with caplog.at_level(logging.INFO):
         run(test)
@@ -347,7 +346,7 @@ def test_waiting_requests_of_a_connection_are_bounded() -> None:
         async with serving(limits) as (handlers, server):
             client = await Client.connect(server)
             client.send(*[heartbeat(number, "wait") for number in range(10)])
-            await until(lambda: len(handlers.served) == 3)
+            await async_wait_until(lambda: len(handlers.served) == 3)
             await asyncio.sleep(0.02)
             assert handlers.served == [0, 1, 2]
             handlers.release(1)
@@ -355,9 +354,9 @@ def test_waiting_requests_of_a_connection_are_bounded() -> None:
             assert handlers.served == [0, 1, 2]
             handlers.release(0)
             assert await client.numbers(2) == [0, 1]
-            await until(lambda: handlers.served == [0, 1, 2, 3, 4])
+            await async_wait_until(lambda: handlers.served == [0, 1, 2, 3, 4])
             for number in range(2, 10):
-                await until(lambda number=number: number in handlers.waiting)  # type: ignore[misc]
+                await async_wait_until(lambda number=number: number in handlers.waiting)  # type: ignore[misc]
                 handlers.release(number)
             assert await client.numbers(8) == list(range(2, 10))
             client.close()
@@ -371,11 +370,11 @@ def test_waiting_bytes_of_a_connection_are_bounded() -> None:
         async with serving(limits) as (handlers, server):
             client = await Client.connect(server)
             client.send(*[heartbeat(number, "wait", padding=600) for number in range(4)])
-            await until(lambda: len(handlers.served) == 2)
+            await async_wait_until(lambda: len(handlers.served) == 2)
             await asyncio.sleep(0.02)
             assert handlers.served == [0, 1]
             for number in range(4):
-                await until(lambda number=number: number in handlers.waiting)  # type: ignore[misc]
+                await async_wait_until(lambda number=number: number in handlers.waiting)  # type: ignore[misc]
                 handlers.release(number)
             assert await client.numbers(4) == [0, 1, 2, 3]
             client.close()
@@ -390,11 +389,11 @@ def test_waiting_requests_of_the_node_are_bounded_but_everyone_has_one() -> None
             clients = [await Client.connect(server) for _ in range(4)]
             for position, client in enumerate(clients):
                 client.send(heartbeat(10 * position, "wait"), heartbeat(10 * position + 1, "wait"))
-                await until(lambda position=position: 10 * position in handlers.served)  # type: ignore[misc]
+                await async_wait_until(lambda position=position: 10 * position in handlers.served)  # type: ignore[misc]
             await asyncio.sleep(0.02)
             assert sorted(handlers.served) == [0, 1, 10, 20, 30]
             for number in (0, 1, 10, 11, 20, 21, 30, 31):
-                await until(lambda number=number: number in handlers.waiting)  # type: ignore[misc]
+                await async_wait_until(lambda number=number: number in handlers.waiting)  # type: ignore[misc]
                 handlers.release(number)
             for position, client in enumerate(clients):
                 assert await client.numbers(2) == [10 * position, 10 * position + 1]
@@ -411,7 +410,7 @@ def test_large_frames_share_the_nodes_bytes() -> None:
             large = [os.urandom(200_000), os.urandom(200_001)]
             frames = [produce(1, large[0]), produce(2, large[1])]
             first.send(frames[0][:100_000])
-            await until(lambda: server.account.bytes > 0)
+            await async_wait_until(lambda: server.account.bytes > 0)
             second.send(frames[1])
             await asyncio.sleep(0.02)
             assert handlers.produced == []
@@ -439,6 +438,7 @@ def test_a_peer_that_takes_no_answers_is_not_read_any_further() -> None:
             client = await Client.connect(server)
             client.writer.transport.pause_reading()  # type: ignore[attr-defined]
             client.send(*[fetch(number) for number in range(200)])
+            await async_wait_until(lambda: len(handlers.fetch_answers) < 200)
             await asyncio.sleep(0.2)
             left = len(handlers.fetch_answers)
             assert left > 100
@@ -527,9 +527,9 @@ def test_a_client_that_leaves_in_the_middle_of_a_slice_leaves_nothing_behind(
                 client = await Client.connect(server)
                 client.writer.transport.pause_reading()  # type: ignore[attr-defined]
                 client.send(fetch(0))
-                await until(lambda: handlers.fetch_answers == [])
+                await async_wait_until(lambda: handlers.fetch_answers == [])
                 client.close()
-                await until(lambda: server.connection_count == 0)
+                await async_wait_until(lambda: server.connection_count == 0)
             assert len(os.listdir("/proc/self/fd")) <= before
 
     run(test)
@@ -540,14 +540,14 @@ def test_a_lost_connection_cancels_its_polls_and_lets_its_tasks_end() -> None:
         async with serving() as (handlers, server):
             client = await Client.connect(server)
             client.send(heartbeat(1, "wait"), heartbeat(2, "coroutine"), heartbeat(3))
-            await until(lambda: handlers.served == [1, 2, 3])
+            await async_wait_until(lambda: handlers.served == [1, 2, 3])
             poll = handlers.waiting.pop(1)
             client.close()
-            await until(poll.cancelled)
-            await until(lambda: server.account.requests == 1)
+            await async_wait_until(poll.cancelled)
+            await async_wait_until(lambda: server.account.requests == 1)
             handlers.coroutines_end.set()
-            await until(lambda: handlers.coroutines_done == 1)
-            await until(lambda: server.account.requests == 0)
+            await async_wait_until(lambda: handlers.coroutines_done == 1)
+            await async_wait_until(lambda: server.account.requests == 0)
 
     run(test)
 
@@ -560,7 +560,7 @@ def test_connections_are_limited_in_total_and_by_address() -> None:
             refused = await Client.connect(server)
             assert await refused.is_closed()
             clients[0].close()
-            await until(lambda: server.connection_count == 1)
+            await async_wait_until(lambda: server.connection_count == 1)
             again = await Client.connect(server)
             again.send(heartbeat(1))
             assert await again.numbers(1) == [1]
@@ -573,17 +573,28 @@ def test_connections_are_limited_in_total_and_by_address() -> None:
 def test_idle_connections_are_closed_and_waiting_ones_are_not() -> None:
     async def test() -> None:
         limits = replace(LIMITS, idle_ms_max=100, partial_frame_ms_max=100)
-        async with serving(limits) as (handlers, server):
+        clock = ManualClock()
+
+        def sweep_later() -> int:
+            clock.advance(100)
+            server._sweep()
+            return server.connection_count
+
+        async with serving(limits, clock=clock) as (handlers, server):
             idle, half, waiting = [await Client.connect(server) for _ in range(3)]
             idle.send(heartbeat(1))
             half.send(heartbeat(2)[:9])
             waiting.send(heartbeat(3, "wait"))
             assert await idle.numbers(1) == [1]
+            await async_wait_until(lambda: 3 in handlers.waiting)
+            await async_wait_until(lambda: sweep_later() == 1)
             assert await idle.is_closed()
             assert await half.is_closed()
-            await asyncio.sleep(0.3)
+            for _ in range(3):
+                sweep_later()
             handlers.release(3)
             assert await waiting.numbers(1) == [3]
+            await async_wait_until(lambda: sweep_later() == 0)
             assert await waiting.is_closed()
 
     run(test)
@@ -591,10 +602,10 @@ def test_idle_connections_are_closed_and_waiting_ones_are_not() -> None:
 
 def test_closing_answers_what_waits_and_accepts_nothing_more() -> None:
     async def test() -> None:
-        async with serving() as (handlers, server):
+        async with serving(replace(LIMITS, drain_ms_max=600_000)) as (handlers, server):
             client = await Client.connect(server)
             client.send(heartbeat(1, "wait"))
-            await until(lambda: handlers.served == [1])
+            await async_wait_until(lambda: handlers.served == [1])
             closing = asyncio.ensure_future(server.close())
             await asyncio.sleep(0.02)
             client.send(heartbeat(2))

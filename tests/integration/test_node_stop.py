@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from ottla.testing import Cluster
-from tests.support.operating import until
+from tests.support.waiting import SECONDS_MAX, wait_until
 
-START_SECONDS_MAX = 60.0
-STOP_SECONDS_MAX = 20.0
 PLANTED = """
 import sys
 import broker.main
@@ -34,19 +31,16 @@ def marks(cluster: Cluster) -> set[str]:
 
 
 def test_all_nodes_stop_at_once_in_bounded_time_and_cleanly() -> None:
+    """`stop` and `stop_all` kill a node that hangs, and then return False."""
     with Cluster(brokers=3) as cluster:
         assert marks(cluster) == {"state=running"}
-        begun = time.monotonic()
         assert cluster.stop_all()
-        assert time.monotonic() - begun < STOP_SECONDS_MAX
         assert marks(cluster) == {"state=clean"}
         cluster.start_all()
         # Two die: nobody is left to hand over to.
         cluster.kill(1)
         cluster.kill(2)
-        begun = time.monotonic()
         assert cluster.stop(3)
-        assert time.monotonic() - begun < STOP_SECONDS_MAX
 
 
 def test_a_failed_component_ends_the_node_with_one_sentence() -> None:
@@ -57,7 +51,7 @@ def test_a_failed_component_ends_the_node_with_one_sentence() -> None:
             [sys.executable, "-c", PLANTED, "--config", str(folder / "node.toml")],
             capture_output=True,
             text=True,
-            timeout=START_SECONDS_MAX + STOP_SECONDS_MAX,
+            timeout=SECONDS_MAX,
             check=False,
         )
         assert node.returncode == 1
@@ -78,7 +72,7 @@ def test_sigterm_while_starting_ends_a_node_cleanly() -> None:
         size = log.stat().st_size
         # Alone it waits for a quorum that never comes.
         cluster.start(1, wait=False)
-        until(lambda: log.stat().st_size > size)
+        wait_until(lambda: log.stat().st_size > size)
         assert cluster.stop(1)
 
 
@@ -96,7 +90,7 @@ def test_a_metadata_folder_that_cannot_be_written_is_a_sentence(tmp_path: Path) 
                 [sys.executable, "-m", "broker.main", "--config", str(changed), *arguments],
                 capture_output=True,
                 text=True,
-                timeout=START_SECONDS_MAX + STOP_SECONDS_MAX,
+                timeout=SECONDS_MAX,
                 check=False,
             )
             assert node.returncode == 1

@@ -20,8 +20,8 @@ from tests.integration.replication_harness import (
     Cluster,
     cluster_of,
     produce,
-    until,
 )
+from tests.support.waiting import async_wait_until
 
 
 def decide_as_the_controller(cluster: Cluster, proposal: IsrProposal) -> PartitionMetadata:
@@ -54,7 +54,7 @@ def test_the_leader_resigns_and_copies_on_without_becoming_electable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def story() -> None:
-        settings = ReplicationSettings(0, CLUSTER_ID)
+        settings = ReplicationSettings(0, CLUSTER_ID, replica_lag_ms_max=600_000)
         async with cluster_of(tmp_path, settings=settings) as cluster:
             for state in (cluster.state, *(n.metadata.cache.state for n in cluster.nodes.values())):
                 state.features[RULES_FEATURE] = 27
@@ -63,10 +63,10 @@ def test_the_leader_resigns_and_copies_on_without_becoming_electable(
             await produce(former.partition, b"before")
 
             await former.server.stop(0)
-            await until(lambda: cluster.isr == (2, 3), 20)
+            await async_wait_until(lambda: cluster.isr == (2, 3))
             await produce(successor.partition, b"after")
-            await until(lambda: former.partition.high_watermark == 2)
-            await until(lambda: any(successor.manager.problems()))
+            await async_wait_until(lambda: former.partition.high_watermark == 2)
+            await async_wait_until(lambda: any(successor.manager.problems()))
             assert cluster.isr == (2, 3)
             assert (partition_of(cluster).leader_id, partition_of(cluster).leader_epoch) == (2, 1)
 

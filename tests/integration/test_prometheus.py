@@ -32,7 +32,8 @@ from tests.support import faulty_server
 from tests.support.certificates import Authority
 from tests.support.commits import commit_offsets
 from tests.support.mounts import Ext4, Tmpfs
-from tests.support.prometheus import RULES, SECONDS_MAX, Prometheus, alert_names, wait
+from tests.support.prometheus import RULES, SECONDS_MAX, Prometheus, alert_names
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.xdist_group("prometheus")]
 
@@ -217,7 +218,7 @@ def test_each_alert_has_a_test() -> None:
 
 def test_every_panel_has_data(scene: Scene) -> None:
     prometheus = scene.prometheus
-    wait("all nodes are scraped", lambda: len(prometheus.query("ottla_node_ready == 1")) == 3)
+    wait_until(lambda: len(prometheus.query("ottla_node_ready == 1")) == 3, "all nodes are scraped")
     use_everything(scene.cluster)
     missing = dict.fromkeys(expressions())
 
@@ -228,14 +229,13 @@ def test_every_panel_has_data(scene: Scene) -> None:
         return not missing
 
     assert len(missing) > 60
-    wait("panels without data:", is_whole, lambda: [*missing])
+    wait_until(is_whole, lambda: f"data in {[*missing]}", pause_seconds=0.2)
     assert prometheus.firing() == set()
 
 
-@pytest.mark.long
 def test_every_alert_fires_when_its_fault_is_made(scene: Scene) -> None:
     cluster, prometheus = scene.cluster, scene.prometheus
-    wait("all nodes are scraped", lambda: len(prometheus.query("ottla_node_ready == 1")) == 3)
+    wait_until(lambda: len(prometheus.query("ottla_node_ready == 1")) == 3, "all nodes are scraped")
     a_certificate_expires(scene)
     a_password_is_wrong(scene)
     a_group_lags(scene)
@@ -297,7 +297,7 @@ def a_group_lags(scene: Scene) -> None:
             produce(cluster, 1_000)
             return {"OttlaGroupLags", "OttlaShareGroupLags"} <= prometheus.firing()
 
-        wait("the lag is noticed while it grows", is_noticed, prometheus.firing)
+        wait_until(is_noticed, lambda: f"alerts of lag in {prometheus.firing()}", pause_seconds=0.2)
 
 
 def a_record_fails_too_often(scene: Scene) -> None:
@@ -313,7 +313,7 @@ def a_record_fails_too_often(scene: Scene) -> None:
     ):
         acquired = 'ottla_share_acquired_records_total{group="failing"} > 0'
         for record in worker.records(idle_seconds=SECONDS_MAX, max_records=5):
-            wait("the counters are scraped", lambda: bool(prometheus.query(acquired)))
+            wait_until(lambda: bool(prometheus.query(acquired)), "the counters are scraped")
             worker.release(record)
 
 
@@ -339,7 +339,7 @@ def the_archive_is_away(scene: Scene) -> None:
     with Admin(scene.cluster.bootstrap, security=scene.cluster.security) as admin:
         admin.create_restore_point("last")
     is_known = "ottla_archive_restore_point_timestamp_seconds"
-    wait("the point is scraped", lambda: bool(scene.prometheus.query(is_known)))
+    wait_until(lambda: bool(scene.prometheus.query(is_known)), "the point is scraped")
     with scene.prometheus.fires("OttlaArchiveErrors", "OttlaArchiveBehind", "OttlaRestorePointOld"):
         away = scene.archive.rename(scene.archive.with_name("away"))
     away.rename(scene.archive)
@@ -373,14 +373,14 @@ def a_broker_stands_still(scene: Scene, victim: int, controller: int) -> None:
         for _ in range(7):  # more than two for each of three replicas
             cluster.pause(victim)
             try:
-                wait("who stands still is out of the in-sync replicas", is_out)
+                wait_until(is_out, "the paused broker leaves the ISR")
             finally:
                 cluster.resume(victim)
             cluster.wait_in_sync("orders")
         prometheus.wait_firing("OttlaIsrFlapping", "OttlaEventLoopStalls")
         with prometheus.fires("OttlaFollowerLags"):
             cluster.pause(victim)
-            wait("who stands still is out of the in-sync replicas", is_out)
+            wait_until(is_out, "the paused broker leaves the ISR")
             produce(cluster, LAG_RECORDS, acks="1", partition=0)
         cluster.resume(victim)
     cluster.wait_in_sync("orders")

@@ -3,13 +3,14 @@
 import os
 import subprocess
 import sys
-from pathlib import Path
+
+from tests.support.paths import ROOT
 
 
 def test_the_example_passes_its_tests() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "clients/python-shop"],
-        cwd=Path(__file__).parents[2],
+        cwd=ROOT,
         env={name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")},
         capture_output=True,
         text=True,

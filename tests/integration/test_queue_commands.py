@@ -14,7 +14,8 @@ from ottla.cli import common
 from ottla.client import Admin, ClientOptions, Producer
 from ottla.testing import Cluster
 from tests.support import queue_commands
-from tests.support.queue_commands import SECONDS_MAX, Queue, eventually
+from tests.support.queue_commands import Queue
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 SETTINGS = {
     "group.streams.initial.rebalance.delay.ms": 0,
@@ -121,6 +122,6 @@ def test_a_worker_outlives_its_leader_and_lag_outlives_a_restart(cluster: Cluste
         assert [record.offset for record in worker.poll(SECONDS_MAX)] == [0, 2]
     cluster.kill_all()
     cluster.start_all()
-    eventually(lambda: total(cluster, "ottla_share_lag_records", group="abandoned"), 7)
-    eventually(lambda: total(cluster, "ottla_share_lag_records", group="moved"), 2)
+    wait_until(lambda: total(cluster, "ottla_share_lag_records", group="abandoned") == 7)
+    wait_until(lambda: total(cluster, "ottla_share_lag_records", group="moved") == 2)
     assert (queue.column("in_flight"), queue.column("delivery_counts")) == ([0], [None])

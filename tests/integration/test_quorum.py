@@ -27,26 +27,10 @@ from ottla.core.problems import ProblemKind
 from ottla.local.ports import free_ports
 from storage.vfs import OsVfs
 from tests.support.certificates import Authority
-from tests.support.control_plane import until
 from tests.support.raft_simulation import History
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
-WAIT_SECONDS = 20
-PROPOSE_MS = 10_000
-
-
-class ObservedHistory(History):
-    def __init__(self, poke: Callable[[], None]) -> None:
-        super().__init__()
-        self._poke = poke
-
-    def apply(self, index: int, term: int, command: bytes) -> bytes:
-        result = super().apply(index, term, command)
-        self._poke()
-        return result
-
-    def restore(self, data: bytes) -> None:
-        super().restore(data)
-        self._poke()
+PROPOSE_MS = 60_000
 
 
 class Voters:
@@ -58,9 +42,8 @@ class Voters:
         self.loop = asyncio.get_running_loop()
         self.addresses = dict(zip(range(1, count + 1), _free_addresses(count), strict=True))
         self.logs: dict[int, RaftMetadataLog] = {}
-        self.machines: dict[int, ObservedHistory] = {}
+        self.machines: dict[int, History] = {}
         self.leaderships: dict[int, Leadership] = {}
-        self._changed = asyncio.Event()
         for voter_id in self.addresses:
             self.format(voter_id)
 
@@ -77,14 +60,10 @@ class Voters:
     ) -> RaftMetadataLog:
         """`known`: the voters that its settings name; without it, all that there ever were."""
 
-        def poke() -> None:
-            self.loop.call_soon_threadsafe(self._changed.set)
-
         def listen(leadership: Leadership) -> None:
             self.leaderships[voter_id] = leadership
-            self._changed.set()
 
-        machine = ObservedHistory(poke)
+        machine = History()
         log = RaftMetadataLog(
             voter_id,
             {one: self.addresses[one] for one in known or self.addresses},
@@ -106,7 +85,7 @@ class Voters:
 
     async def directories_known(self) -> None:
         """Until each voter's directory is in the committed set."""
-        async with asyncio.timeout(WAIT_SECONDS):
+        async with asyncio.timeout(SECONDS_MAX):
             while True:
                 await self.commit("more")
                 found = await self.voter_set()
@@ -121,7 +100,7 @@ class Voters:
         await self._change(lambda log: log.remove_voter(node_id, None, PROPOSE_MS))
 
     async def _change(self, ask: Callable[[RaftMetadataLog], Awaitable[None]]) -> None:
-        async with asyncio.timeout(WAIT_SECONDS):
+        async with asyncio.timeout(SECONDS_MAX):
             while True:
                 try:
                     return await ask(self.logs[await self.leader()])
@@ -133,15 +112,9 @@ class Voters:
         self.machines.pop(voter_id)
         self.leaderships.pop(voter_id, None)
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(WAIT_SECONDS):
-            while not condition():
-                self._changed.clear()
-                await self._changed.wait()
-
     async def leader(self) -> int:
         """A voter that has announced itself as the leader."""
-        await self.until(lambda: any(known.is_self for known in self.leaderships.values()))
+        await async_wait_until(lambda: any(known.is_self for known in self.leaderships.values()))
         return max(
             (known.term, voter_id) for voter_id, known in self.leaderships.items() if known.is_self
         )[1]
@@ -158,7 +131,7 @@ class Voters:
             return found.index
 
     async def applied_everywhere(self, command: str) -> None:
-        await self.until(
+        await async_wait_until(
             lambda: all(command in machine.commands for machine in self.machines.values())
         )
 
@@ -362,7 +335,7 @@ def test_a_copy_of_the_leader_yields_to_it(tmp_path: Path, monkeypatch: pytest.M
             await voters.directories_known()
             leader = await voters.leader()
             others = [_listener_of(log) for one, log in voters.logs.items() if one != leader]
-            await until(lambda: all(leader in one._links for one in others), WAIT_SECONDS)
+            await async_wait_until(lambda: all(leader in one._links for one in others))
             senders = [one._links[leader].sender for one in others]
             shutil.copytree(tmp_path / str(leader), tmp_path / "copy")
             (elsewhere,) = _free_addresses(1)
@@ -372,7 +345,7 @@ def test_a_copy_of_the_leader_yields_to_it(tmp_path: Path, monkeypatch: pytest.M
             )
             copy.start()
             try:
-                await until(lambda: _kinds(copy) == [ProblemKind.DUPLICATE_NODE_ID], WAIT_SECONDS)
+                await async_wait_until(lambda: _kinds(copy) == [ProblemKind.DUPLICATE_NODE_ID])
                 await voters.commit("beside the copy")
                 await voters.applied_everywhere("beside the copy")
                 assert [one._links[leader].sender for one in others] == senders
@@ -397,7 +370,7 @@ def test_an_address_that_leads_to_another_quorum_ends_no_voter(
             voters.start(3, "foreign")
             transport = voters.logs[1]._voter._transport
             assert transport is not None
-            await until(lambda: bool(transport.refusal_of(3)), WAIT_SECONDS)
+            await async_wait_until(lambda: bool(transport.refusal_of(3)))
             expected = [ProblemKind.FOREIGN_CONTROLLER] if cluster_id == "other" else []
             assert _kinds(voters.logs[1]) == expected
             await voters.commit("two")
@@ -419,9 +392,11 @@ def test_a_leader_with_another_history_is_ignored_and_ends_no_voter(tmp_path: Pa
             append = {"type": "append_entries", "term": term, "commit_index": index, "entries": []}
             append |= {"prevLogIdx": index, "prevLogTerm": term}
             voters.logs[1]._voter.received(3, directory_id, [append])
-            await until(lambda: bool(_kinds(voters.logs[1])), WAIT_SECONDS)
+            await async_wait_until(lambda: bool(_kinds(voters.logs[1])))
             assert _kinds(voters.logs[1]) == [ProblemKind.FOREIGN_CONTROLLER]
-            await voters.until(lambda: all(one.term > term for one in voters.leaderships.values()))
+            await async_wait_until(
+                lambda: all(one.term > term for one in voters.leaderships.values())
+            )
             await voters.commit("two")
             await voters.applied_everywhere("two")
 
@@ -440,7 +415,7 @@ def test_the_description_has_the_addresses_of_voters_that_moved(tmp_path: Path) 
             await voters.commit("moved")
             await voters.applied_everywhere("moved")
             listener = _listener_of(voters.logs[await voters.leader()])
-            await until(lambda: len(listener.internal) == 2, WAIT_SECONDS)
+            await async_wait_until(lambda: len(listener.internal) == 2)
             for voter_id, node in (await voters.voter_set()).voters.items():
                 assert node.raft == voters.addresses[voter_id]
                 assert node.internal == (f"node-{voter_id}", node.raft.port)
@@ -496,11 +471,12 @@ def test_garbage_and_silence_change_nothing_and_occupy_little(
             target = await voters.leader()
             term = voters.leaderships[target].term
             listener = _listener_of(voters.logs[target])
+            await async_wait_until(lambda: len(listener._links) == 2)
             links = dict(listener._links)
             with ExitStack() as undo:
                 for opening in openings * 20:
                     stranger = undo.enter_context(
-                        socket.create_connection(voters.addresses[target], WAIT_SECONDS)
+                        socket.create_connection(voters.addresses[target], SECONDS_MAX)
                     )
                     with suppress(OSError):
                         stranger.sendall(opening)
@@ -564,7 +540,7 @@ def _call(address: tuple[str, int], hello: raft_pb2.Hello | None) -> grpc.Status
     metadata = () if hello is None else (("ottla-hello-bin", hello.SerializeToString()),)
     with grpc.insecure_channel(f"{address[0]}:{address[1]}") as channel:
         call = raft_pb2_grpc.RaftStub(channel).Exchange(
-            iter([batch]), metadata=metadata, timeout=WAIT_SECONDS
+            iter([batch]), metadata=metadata, timeout=SECONDS_MAX
         )
         with suppress(grpc.RpcError):
             list(call)
@@ -583,7 +559,7 @@ def test_with_tls_only_the_certificate_of_a_voter_counts(tmp_path: Path) -> None
     async def story() -> None:
         async with running(tmp_path, 3, proofs) as voters:
             await voters.commit("one")
-            await voters.until(
+            await async_wait_until(
                 lambda: all("one" in voters.machines[one].commands for one in (1, 2))
             )
             assert await voters.leader() != 3

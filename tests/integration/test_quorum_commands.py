@@ -9,7 +9,6 @@ import shlex
 import shutil
 import subprocess
 import sys
-import time
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
@@ -22,6 +21,7 @@ from ottla.local.health import observe_for_doctor
 from ottla.local.plan import to_toml
 from ottla.testing import Cluster
 from tests.support.shell import OTTLA
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.scenario
 
@@ -96,10 +96,10 @@ def test_voters_come_and_go_while_the_cluster_serves(tmp_path: Path) -> None:
             # One dies for good; the three that remain bear the loss of another.
             dead = next(one for one in (1, 2, 3) if one != operator.describe()["leader"])
             cluster.kill(dead)
-            deadline = time.monotonic() + SECONDS_MAX
-            while observe_for_doctor(cluster.bootstrap, None).silent_voters != [dead]:
-                assert time.monotonic() < deadline
-                time.sleep(0.5)
+            wait_until(
+                lambda: observe_for_doctor(cluster.bootstrap, None).silent_voters == [dead],
+                pause_seconds=0.5,
+            )
             operator.ottla("quorum", "remove-voter", str(dead))
             admin.create_topic("one", 1, 1)
             leader = operator.describe()["leader"]

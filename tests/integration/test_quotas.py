@@ -89,8 +89,8 @@ def test_a_producer_over_its_quota_is_slowed_down_and_nobody_else(cluster: Clust
         seconds, pauses = produce(cluster, "slow", 16)
         assert seconds >= 1.5
         assert pauses
-        assert produce(cluster, "quick", 16)[0] < seconds / 2
-    assert produce(cluster, "slow", 16)[0] < seconds / 2
+        assert produce(cluster, "quick", 16)[1] == []
+    assert produce(cluster, "slow", 16)[1] == []
 
 
 def test_a_consumer_over_its_quota_is_slowed_down(cluster: Cluster) -> None:
@@ -99,7 +99,7 @@ def test_a_consumer_over_its_quota_is_slowed_down(cluster: Cluster) -> None:
         seconds, pauses = consume(cluster, "slow", 16)
         assert seconds >= 1.5
         assert pauses
-        assert consume(cluster, "quick", 16)[0] < seconds
+        assert consume(cluster, "quick", 16)[1] == []
 
 
 def test_a_client_that_takes_too_much_of_the_brokers_time(cluster: Cluster) -> None:

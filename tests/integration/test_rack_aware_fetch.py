@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -15,6 +14,7 @@ from broker.replication.replica_selector import RACK_AWARE
 from ottla.client.admin import Admin
 from ottla.local.plan import ClusterPlan, NodePlan
 from ottla.testing import Cluster
+from tests.support.waiting import attempts
 
 SECONDS_MAX = 60
 
@@ -54,9 +54,9 @@ class Reader:
 
     def read(self, count: int) -> list[bytes | None]:
         values: list[bytes | None] = []
-        deadline = time.monotonic() + SECONDS_MAX
-        while len(values) < count:
-            assert time.monotonic() < deadline
+        for _ in attempts(f"{count} records", pause_seconds=0):
+            if len(values) >= count:
+                break
             message = self._consumer.poll(0.1)
             if message is not None and message.error() is None:
                 values.append(message.value())
@@ -64,11 +64,10 @@ class Reader:
 
     def wait_mostly_from(self, broker: int) -> None:
         """Until more fetches went there than anywhere else: an idle consumer asks on."""
-        deadline = time.monotonic() + SECONDS_MAX
-        while self.fetches.get(broker, 0) <= max(
-            (count for other, count in self.fetches.items() if other != broker), default=0
-        ):
-            assert time.monotonic() < deadline, self.fetches
+        for _ in attempts(lambda: self.fetches, pause_seconds=0):
+            others = [count for other, count in self.fetches.items() if other != broker]
+            if self.fetches.get(broker, 0) > max(others, default=0):
+                break
             assert self._consumer.poll(0.1) is None
 
     def close(self) -> None:

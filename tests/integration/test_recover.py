@@ -7,7 +7,6 @@ import shlex
 import shutil
 import subprocess
 import sys
-import time
 import tomllib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -28,6 +27,7 @@ from storage import names
 from storage.marks import partition_metadata_text
 from storage.setting_fields import environment_name
 from tests.support.shell import User
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.scenario
 
@@ -162,13 +162,6 @@ def new_site(folder: Path, brokers: int = 3, *, secure: bool = False) -> Iterato
 
 def files_of(folder: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in folder.glob("node-*/*/**/*") if path.is_file()}
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 def test_the_brokers_alone_bring_back_a_secure_cluster(tmp_path: Path) -> None:

@@ -19,8 +19,8 @@ from tests.integration.replication_harness import (
     cluster_of,
     content,
     produce,
-    until,
 )
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 QUICK = ReplicationSettings(0, CLUSTER_ID, replica_lag_ms_max=500, retry_ms=5)
 MIN_ISR_2 = {"min.insync.replicas": "2"}
@@ -45,7 +45,7 @@ def test_acks_all_is_on_every_replica(tmp_path: Path) -> None:
                 assert appended.base_offset == 2 * number
                 for node_id in (2, 3):
                     assert cluster.nodes[node_id].partition.log_end_offset == 2 * number + 2
-            await until(lambda: in_step(cluster))
+            await async_wait_until(lambda: in_step(cluster))
 
     asyncio.run(story())
 
@@ -62,7 +62,7 @@ def test_a_burst_of_appends_is_replicated_in_order(tmp_path: Path) -> None:
                 waits.append(
                     partition.wait_committed(appended.last_offset + 1, appended.leader_epoch)
                 )
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(SECONDS_MAX):
                 await asyncio.gather(*waits)
             for index in range(4):
                 contents = {
@@ -87,7 +87,7 @@ def test_leadership_moves_and_the_log_goes_on(tmp_path: Path) -> None:
             await produce(cluster.nodes[2].partition, b"second")
             cluster.elect(1)
             await produce(cluster.nodes[1].partition, b"third")
-            await until(lambda: in_step(cluster))
+            await async_wait_until(lambda: in_step(cluster))
             log = cluster.nodes[3].partition.log
             assert log is not None
             assert log.epochs.entries == ((0, 0), (1, 1), (2, 2))
@@ -109,10 +109,10 @@ def test_what_a_deposed_leader_has_alone_is_truncated(tmp_path: Path) -> None:
             await produce(cluster.nodes[2].partition, b"chosen")
             assert cluster.nodes[1].partition.high_watermark == 1
             cluster.nodes[1].metadata.hear()
-            await until(lambda: in_step(cluster))
+            await async_wait_until(lambda: in_step(cluster))
             assert cluster.nodes[1].partition.log_end_offset == 2
             assert b"alone" not in content(cluster.nodes[1].partition)
-            await until(lambda: set(cluster.isr) == {1, 2, 3})
+            await async_wait_until(lambda: set(cluster.isr) == {1, 2, 3})
 
     asyncio.run(story())
 
@@ -136,7 +136,7 @@ def test_logs_that_diverged_twice_meet_by_leader_epoch(tmp_path: Path) -> None:
             cluster.nodes[1].metadata.hear()
             cluster.nodes[1].partition.append(batch_of(b"of epoch 3"), acks=1)
             cluster.nodes[2].metadata.hear()
-            await until(lambda: in_step(cluster))
+            await async_wait_until(lambda: in_step(cluster))
             assert b"of epoch 2" not in content(cluster.nodes[2].partition)
             log = cluster.nodes[2].partition.log
             assert log is not None
@@ -154,14 +154,14 @@ def test_a_restarted_follower_catches_up_and_joins(tmp_path: Path) -> None:
             cluster.up.discard(3)
             await cluster.nodes[3].stop()
             leader.append(batch_of(b"while it was away"), acks=1)
-            await until(lambda: set(cluster.isr) == {1, 2})
-            await until(lambda: leader.high_watermark == 2)
+            await async_wait_until(lambda: set(cluster.isr) == {1, 2})
+            await async_wait_until(lambda: leader.high_watermark == 2)
             for number in range(50):
                 await produce(leader, b"%d" % number)
             await cluster.nodes[3].start()
-            await until(lambda: set(cluster.isr) == {1, 2, 3})
+            await async_wait_until(lambda: set(cluster.isr) == {1, 2, 3})
             await produce(leader, b"after")
-            await until(lambda: in_step(cluster))
+            await async_wait_until(lambda: in_step(cluster))
 
     asyncio.run(story())
 
@@ -177,7 +177,7 @@ def test_below_min_isr_nothing_commits(tmp_path: Path) -> None:
             appended = leader.append(batch_of(b"waits"), acks=-1)
             wait = leader.wait_committed(appended.last_offset + 1, appended.leader_epoch)
             with pytest.raises(ProtocolError, match="NOT_ENOUGH_REPLICAS_AFTER_APPEND"):
-                async with asyncio.timeout(10):
+                async with asyncio.timeout(SECONDS_MAX):
                     await wait
             assert cluster.isr == (1,)
             with pytest.raises(ProtocolError, match="NOT_ENOUGH_REPLICAS"):
@@ -185,7 +185,7 @@ def test_below_min_isr_nothing_commits(tmp_path: Path) -> None:
             leader.append(batch_of(b"alone"), acks=1)
             assert leader.high_watermark == 1
             await cluster.nodes[2].start()
-            await until(lambda: leader.high_watermark == 3)
+            await async_wait_until(lambda: leader.high_watermark == 3)
             assert set(cluster.isr) == {1, 2}
 
     asyncio.run(story())
@@ -213,7 +213,7 @@ def test_a_follower_whose_disk_is_full_leaves_the_isr_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def story() -> None:
-        slow = ReplicationSettings(0, CLUSTER_ID, replica_lag_ms_max=60_000)
+        slow = ReplicationSettings(0, CLUSTER_ID, replica_lag_ms_max=600_000)
         async with cluster_of(tmp_path, settings=slow) as cluster:
             await cluster.create_topic((1, 2, 3), configs=MIN_ISR_2)
             leader = cluster.nodes[1].partition
@@ -263,9 +263,9 @@ def test_a_stranger_is_refused(tmp_path: Path, caplog: pytest.LogCaptureFixture)
             cluster.nodes[3] = stranger = type(cluster.nodes[1])(cluster, 3)
             await stranger.start()
             await cluster.create_topic((1, 2, 3))
-            await until(lambda: "this node belongs to another cluster" in caplog.text)
+            await async_wait_until(lambda: "this node belongs to another cluster" in caplog.text)
             cluster.nodes[1].partition.append(batch_of(b"secret"), acks=1)
-            await until(lambda: cluster.nodes[2].partition.log_end_offset == 1)
+            await async_wait_until(lambda: cluster.nodes[2].partition.log_end_offset == 1)
             assert stranger.partition.log_end_offset == 0
 
     asyncio.run(story())

@@ -16,9 +16,10 @@ from ottla.client.model import OffsetSpec
 from ottla.core.backup import RestoreRequest
 from ottla.core.errors import ProtocolError
 from ottla.testing import Cluster
-from tests.support.operating import until, write
+from tests.support.operating import write
 from tests.support.readiness import wait_reported
 from tests.support.restores import committed_records, restore
+from tests.support.waiting import wait_until
 
 HOUR_MS = 3_600_000
 POINT = "last"
@@ -68,7 +69,7 @@ def lost_archive(tmp_path_factory: pytest.TempPathFactory) -> Path:
         )
         with member:
             member.subscribe(["orders"])
-            until(lambda: member.poll(0.05) is None or member.assignment)
+            wait_until(lambda: member.poll(0.05) is None or member.assignment())
             admin.create_restore_point(POINT)
     return folder
 
@@ -115,7 +116,7 @@ def test_a_whole_cluster_returns_and_its_clients_continue(
         early.begin_transaction()
         early.produce("orders", b"new", partition=0)
         early.commit_transaction(60)
-        until(lambda: records(cluster, "orders") == [*ORDERS, (ORDERS_END, b"new")])
+        wait_until(lambda: records(cluster, "orders") == [*ORDERS, (ORDERS_END, b"new")])
 
         again = admin.restore(RestoreRequest(is_download=is_download))
         assert (again.topics, again.generation) == (plan.topics, plan.generation)
@@ -127,7 +128,7 @@ def test_a_whole_cluster_returns_and_its_clients_continue(
         admin.create_restore_point("applies-retention")
         assert records(cluster, "expired") == [(0, b"old")]
         admin.release_restores()
-        until(lambda: offset(admin, "expired", OffsetSpec.EARLIEST) == 1)
+        wait_until(lambda: offset(admin, "expired", OffsetSpec.EARLIEST) == 1)
 
 
 def test_a_restore_names_what_is_in_its_way_and_waits_for_a_damaged_object(
@@ -147,7 +148,7 @@ def test_a_restore_names_what_is_in_its_way_and_waits_for_a_damaged_object(
         assert "the topic 'orders' exists" in refusal(topic="orders")
         with Consumer(cluster.bootstrap, group="early", auto_commit=False) as member:
             member.subscribe(["orders"])
-            until(lambda: member.poll(0.05) is None or member.assignment)
+            wait_until(lambda: member.poll(0.05) is None or member.assignment())
             admin.delete_topic("orders")
             assert "this cluster has groups: early;" in refusal()
         admin.delete_groups(["early"])
@@ -182,7 +183,7 @@ def test_a_deleted_topic_returns_into_its_cluster_beside_a_live_producer(tmp_pat
                 producer.send(name, b"new")
                 producer.flush()
                 assert records(cluster, name) == [(0, b"old"), (1, b"new")]
-        until(lambda: not [*tmp_path.glob("*/pins/*")])
+        wait_until(lambda: not [*tmp_path.glob("*/pins/*")])
 
 
 def test_a_retired_cluster_leaves_only_what_the_restored_one_needs(archive: Path) -> None:
@@ -247,7 +248,7 @@ def test_a_repair_gives_up_only_what_is_lost(tmp_path: Path, is_all_lost: bool) 
                 write(cluster, topic, range(3 * number, 3 * number + 3))
             admin.create_restore_point(f"p{number}")
             objects.append({one for one in files(tmp_path) - before if one.parent.name == "data"})
-        until(lambda: offset(admin, "events", OffsetSpec.EARLIEST_LOCAL) == 9)
+        wait_until(lambda: offset(admin, "events", OffsetSpec.EARLIEST_LOCAL) == 9)
         assert admin.repair_archive() == []
         for path in files(tmp_path) if is_all_lost else objects[1]:
             path.unlink()

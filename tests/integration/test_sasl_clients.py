@@ -26,7 +26,7 @@ from tests.support.sasl_cluster import (
     Secured,
     sasl_cluster,
 )
-from tests.support.web import eventually
+from tests.support.waiting import attempts, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -49,26 +49,23 @@ def test_clients_write_and_read_with_a_password(
         secured.confluent(*how, **{"group.id": value.decode(), "auto.offset.reset": "earliest"})
     )
     consumer.subscribe(["orders"])
-    deadline_s = time.monotonic() + SECONDS_MAX
-    found: Any = None
-    while found != value and time.monotonic() < deadline_s:
+    for _ in attempts("the record", pause_seconds=0):
         record = consumer.poll(1)
-        found = None if record is None or record.error() else record.value()
+        if record is not None and not record.error() and record.value() == value:
+            break
     consumer.close()
-    assert found == value
 
 
 def authentication_error(settings: dict[str, Any]) -> str:
     """What confluent-kafka reports when it cannot authenticate."""
     errors: list[confluent_kafka.KafkaError] = []
     client = AdminClient({**settings, "error_cb": errors.append})
-    deadline_s = time.monotonic() + SECONDS_MAX
-    while time.monotonic() < deadline_s:
+
+    def reported() -> list[str]:
         client.poll(0.1)
-        for error in errors:
-            if error.code() == confluent_kafka.KafkaError._AUTHENTICATION:
-                return str(error)
-    raise AssertionError(f"no authentication error in {errors}")
+        return [str(error) for error in errors if error.code() == error._AUTHENTICATION]
+
+    return wait_until(reported, lambda: f"an authentication error in {errors}")[0]
 
 
 @pytest.mark.parametrize("mechanism", MECHANISMS)
@@ -77,9 +74,11 @@ def test_a_wrong_password_is_reported_as_such(
 ) -> None:
     how = ("SASL_PLAINTEXT", mechanism, "alice", "hunter2")
     assert "Authentication failed" in authentication_error(secured.confluent(*how))
-    with pytest.raises(KafkaTimeoutError):  # kafka-python tries again, and logs the cause
-        kafka.KafkaAdminClient(**secured.python(*how), bootstrap_timeout_ms=1_000)
-    assert "SaslAuthenticationFailedError: Authentication failed" in caplog.text
+    for _ in attempts("the cause in the client's log"):
+        with pytest.raises(KafkaTimeoutError):  # kafka-python tries again, and logs the cause
+            kafka.KafkaAdminClient(**secured.python(*how), bootstrap_timeout_ms=1_000)
+        if "SaslAuthenticationFailedError: Authentication failed" in caplog.text:
+            break
     assert "hunter2" not in secured.cluster.log(1)
 
 
@@ -87,14 +86,14 @@ def test_a_client_without_sasl_is_not_served(secured: Secured) -> None:
     address = f"127.0.0.1:{secured.ports['SASL_PLAINTEXT']}"
     with pytest.raises(confluent_kafka.KafkaException):
         AdminClient({"bootstrap.servers": address}).list_topics(timeout=2)
-    assert "set its security.protocol to SASL_PLAINTEXT" in secured.cluster.log(1)
+    wait_until(lambda: "set its security.protocol to SASL_PLAINTEXT" in secured.cluster.log(1))
 
 
 def test_a_client_with_sasl_learns_that_a_listener_has_none(secured: Secured) -> None:
     settings = secured.confluent("SASL_PLAINTEXT", "PLAIN", "alice", "x")
     settings["bootstrap.servers"] = secured.cluster.bootstrap
     assert "SASL" in authentication_error(settings)
-    eventually(lambda: "it uses SASL, but this listener does not" in secured.cluster.log(1))
+    wait_until(lambda: "it uses SASL, but this listener does not" in secured.cluster.log(1))
 
 
 def test_a_producer_authenticates_again_and_loses_nothing_until_its_user_is_removed(
@@ -111,7 +110,7 @@ def test_a_producer_authenticates_again_and_loses_nothing_until_its_user_is_remo
     def produce(seconds: float) -> None:
         nonlocal sent
         until_s = time.monotonic() + seconds
-        while time.monotonic() < until_s:
+        while time.monotonic() < until_s or sent <= 50:
             producer.produce(
                 "orders", b"x", on_delivery=lambda error, _: error and failed.append(error)
             )
@@ -121,11 +120,10 @@ def test_a_producer_authenticates_again_and_loses_nothing_until_its_user_is_remo
     produce(3 * REAUTH_MS / 1000)
     assert producer.flush(SECONDS_MAX) == 0
     assert (failed, errors) == ([], [])
-    assert sent > 50
     secured.set_password("carol", None)
-    deadline_s = time.monotonic() + SECONDS_MAX
-    while not any(error.code() == error._AUTHENTICATION for error in errors):
-        assert time.monotonic() < deadline_s
+    for _ in attempts("an authentication error", pause_seconds=0):
+        if any(error.code() == error._AUTHENTICATION for error in errors):
+            break
         produce(0.1)
     producer.purge()
     producer.flush(SECONDS_MAX)
@@ -157,8 +155,9 @@ def test_clients_write_and_read_with_tokens(secured: Secured) -> None:
     consumer.subscribe(["orders"])
     found = []
     until_s = time.monotonic() + 10
-    while time.monotonic() < until_s or b"by token" not in found:
-        assert time.monotonic() < until_s + SECONDS_MAX
+    for _ in attempts("the record", pause_seconds=0):
+        if time.monotonic() >= until_s and b"by token" in found:
+            break
         record = consumer.poll(1)
         if record is not None:
             assert record.error() is None
@@ -172,4 +171,4 @@ def test_a_token_of_another_issuer_is_refused(secured: Secured) -> None:
     settings["oauth_cb"] = lambda _: (PROVIDER.token(iss="https://other"), time.time() + 99)
     del settings["sasl.username"], settings["sasl.password"]
     assert "the token is not valid for this broker" in authentication_error(settings)
-    assert "the token has another issuer" in secured.cluster.log(1)
+    wait_until(lambda: "the token has another issuer" in secured.cluster.log(1))

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
-from typing import Any
 
 import pytest
-from confluent_kafka import AcknowledgeType, ShareConsumer
+from confluent_kafka import AcknowledgeType
 
 from ottla.client import Admin, TransactionalProducer
 from ottla.client.connection import Connection
@@ -22,7 +20,9 @@ from ottla.protocol.messages.share_fetch_request import (
 )
 from ottla.protocol.messages.share_fetch_response import ShareFetchResponse
 from ottla.testing import Cluster
-from tests.support.queue_commands import SECONDS_MAX, Queue, eventually
+from tests.support.confluent_share_worker import work, worker
+from tests.support.queue_commands import Queue
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 SETTINGS = {
     "group.share.min.heartbeat.interval.ms": 200,
@@ -38,35 +38,6 @@ def cluster() -> Iterator[Cluster]:
     with Cluster(3, settings=SETTINGS) as running:
         yield running
         assert not [node for node in running.node_ids if "Traceback" in running.log(node)]
-
-
-def worker(queue: Queue) -> closing[Any]:
-    consumer = ShareConsumer(
-        {
-            "bootstrap.servers": queue.bootstrap,
-            "group.id": queue.name,
-            "share.acknowledgement.mode": "explicit",
-            "fetch.wait.max.ms": 50,
-        }
-    )
-    consumer.subscribe([queue.name])
-    return closing(consumer)
-
-
-def work(
-    consumer: Any, count: int, decide: Callable[[int], Any] = lambda _: AcknowledgeType.ACCEPT
-) -> list[tuple[int, int]]:
-    """Acknowledge `count` deliveries. Return the offset and the delivery count of each."""
-    seen: list[tuple[int, int]] = []
-    deadline = time.monotonic() + SECONDS_MAX
-    while len(seen) < count:
-        assert time.monotonic() < deadline, seen
-        for record in consumer.poll(0.1):
-            assert record.error() is None
-            seen.append((record.offset(), record.delivery_count()))
-            consumer.acknowledge(record, decide(record.offset()))
-        assert not any(consumer.commit_sync().values())
-    return seen
 
 
 def test_only_a_released_record_returns_until_its_limit(cluster: Cluster) -> None:
@@ -91,7 +62,7 @@ def test_read_committed_delivers_no_aborted_record(cluster: Cluster) -> None:
             end()
     with worker(queue) as consumer:
         assert work(consumer, 2) == [(0, 1), (4, 1)]
-        eventually(lambda: (len(consumer.poll(0.1)), queue.column("lag")), (0, [0]))
+        wait_until(lambda: (len(consumer.poll(0.1)), queue.column("lag")) == (0, [0]))
 
 
 def test_a_lost_connection_releases_its_records(cluster: Cluster) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -12,7 +11,8 @@ from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.hashing import coordinator_partition
 from ottla.testing import Cluster
-from tests.support.queue_commands import SECONDS_MAX, Queue, eventually
+from tests.support.queue_commands import Queue
+from tests.support.waiting import attempts, wait_until
 
 SETTINGS = {
     "group.share.heartbeat.interval.ms": "200",
@@ -29,10 +29,10 @@ def cluster() -> Iterator[Cluster]:
 
 def accept(worker: ShareConsumer, count: int) -> list[tuple[int, int]]:
     """Accept `count` records, each at its first delivery. Their partitions and offsets."""
-    deadline = time.monotonic() + SECONDS_MAX
     accepted: list[tuple[int, int]] = []
-    while len(accepted) < count:
-        assert time.monotonic() < deadline, accepted
+    for _ in attempts(lambda: f"{count} records, not {accepted}", pause_seconds=0):
+        if len(accepted) >= count:
+            break
         for record in worker.poll(0.1):
             assert record.delivery_count == 1
             worker.accept(record)
@@ -82,7 +82,7 @@ def test_a_recreated_topic_does_not_inherit_the_progress(cluster: Cluster) -> No
             with queue.worker() as worker:
                 assert accept(worker, 2) == [(0, 0), (0, 1)]
             admin.delete_topic("recreated")
-            eventually(lambda: admin.share_offsets("recreated"), {})
+            wait_until(lambda: admin.share_offsets("recreated") == {})
             admin.create_topic("recreated", 1)
             cluster.wait_in_sync("recreated")
 
@@ -92,13 +92,13 @@ def test_lag_covers_all_leaders_and_survives_the_coordinator(cluster: Cluster) -
     assert len({cluster.leader("spread", index) for index in range(3)}) > 1
     for index in range(3):
         queue.produce(index + 1, index)
-    eventually(lambda: queue.column("lag"), [1, 2, 3])
+    wait_until(lambda: queue.column("lag") == [1, 2, 3])
     with queue.worker() as worker:
         coordinator = cluster.leader("__consumer_offsets", coordinator_partition("spread", 3))
         cluster.kill(coordinator)
         assert len(set(accept(worker, 6))) == 6
         # A worker tries only once to leave, so a heartbeat must find the new coordinator first.
         assert worker.poll(0.3) + worker.poll(0) == []
-    eventually(lambda: queue.column("lag"), [0, 0, 0])
+    wait_until(lambda: queue.column("lag") == [0, 0, 0])
     queue.ottla("group delete spread --execute")
     cluster.start(coordinator)

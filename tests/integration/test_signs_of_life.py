@@ -16,9 +16,10 @@ from controller.active_controller import ActiveController
 from controller.channels import KEEPALIVE_MS, PING_MS_MAX
 from controller.fencing import responds
 from ottla.testing import Cluster
-from tests.support.control_plane import control_plane, until
+from tests.support.control_plane import control_plane
 from tests.support.in_loop import in_loop
 from tests.support.topics import create_topic
+from tests.support.waiting import async_wait_until
 
 BUSY_CALLER = """
 import asyncio, ctypes, sys
@@ -78,7 +79,7 @@ async def test_the_controller_pings_its_brokers_over_their_sessions(monkeypatch)
     )
     async with control_plane(lease_ms=60_000) as plane:
         await plane.start_broker(1, heartbeat_ms=60_000, silence_ms=60_000)
-        await until(lambda: len(pongs) >= 2)
+        await async_wait_until(lambda: len(pongs) >= 2, seconds_max=50)  # before a heartbeat
 
 
 @in_loop

@@ -16,8 +16,8 @@ from tests.integration.replication_harness import (
     cluster_of,
     content,
     produce,
-    until,
 )
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 QUICK = ReplicationSettings(0, CLUSTER_ID, replica_lag_ms_max=500, retry_ms=5)
 BATCH = (b"a", b"b", b"c", b"d")
@@ -25,7 +25,7 @@ KEPT = {"retention.ms": "-1"}  # the harness writes old records
 
 
 async def delete(node: Node, before_offset: int) -> None:
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(SECONDS_MAX):
         await delete_before(node.partition, before_offset)
 
 
@@ -48,7 +48,7 @@ def equal(cluster: Cluster, log_start: int) -> bool:
 
 
 async def in_sync(cluster: Cluster, *isr: int) -> None:
-    await until(lambda: set(cluster.isr) == set(isr))
+    await async_wait_until(lambda: set(cluster.isr) == set(isr))
 
 
 def test_a_new_replica_gets_in_sync_and_can_lead_the_next(tmp_path: Path) -> None:
@@ -62,12 +62,12 @@ def test_a_new_replica_gets_in_sync_and_can_lead_the_next(tmp_path: Path) -> Non
                 assert now is not None
                 epoch = now.partition_epoch + 1
                 cluster.change(replace(now, replicas=replicas, partition_epoch=epoch))
-                await until(lambda: node_id in cluster.isr)  # noqa: B023 — awaited in this round
+                await async_wait_until(lambda: node_id in cluster.isr)  # noqa: B023 — awaited in this round
                 cluster.elect(node_id)
                 await produce(cluster.nodes[node_id].partition, *BATCH)
-            await until(lambda: equal(cluster, 2))
+            await async_wait_until(lambda: equal(cluster, 2))
             await delete(cluster.nodes[3], 7)  # of the batch [4, 8)
-            await until(lambda: equal(cluster, 7))
+            await async_wait_until(lambda: equal(cluster, 7))
 
     asyncio.run(story())
 
@@ -86,7 +86,7 @@ def test_replicas_that_were_away_while_records_were_deleted_come_back(tmp_path: 
             begin_delete(cluster.nodes[1], 6)
             await cluster.nodes[3].start()
             await in_sync(cluster, 1, 2, 3)
-            await until(lambda: equal(cluster, 6))
+            await async_wait_until(lambda: equal(cluster, 6))
             cluster.elect(3)
             await stop(cluster, 1)
             await in_sync(cluster, 2, 3)
@@ -94,7 +94,7 @@ def test_replicas_that_were_away_while_records_were_deleted_come_back(tmp_path: 
             begin_delete(cluster.nodes[3], 9)
             await cluster.nodes[1].start()
             await in_sync(cluster, 1, 2, 3)
-            await until(lambda: equal(cluster, 9))
+            await async_wait_until(lambda: equal(cluster, 9))
 
     asyncio.run(story())
 
@@ -105,13 +105,15 @@ def test_a_replica_in_sync_is_not_disturbed_by_deletions_at_the_end_of_the_log(
     """What Kafka Streams does with its repartition topics."""
 
     async def story() -> None:
-        async with cluster_of(tmp_path, settings=QUICK) as cluster:
+        async with cluster_of(
+            tmp_path, settings=replace(QUICK, replica_lag_ms_max=600_000)
+        ) as cluster:
             await cluster.create_topic((1, 2, 3), configs=KEPT)
             leader = cluster.nodes[1]
             for number in range(10):
                 await produce(leader.partition, *BATCH)
                 await delete(leader, 4 * number + 4 - number % 2)
-            await until(lambda: equal(cluster, 39))
+            await async_wait_until(lambda: equal(cluster, 39))
             assert set(cluster.isr) == {1, 2, 3}
 
     asyncio.run(story())

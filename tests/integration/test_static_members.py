@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
 
 import confluent_kafka as ck
 
 from ottla.client.admin import Admin
 from ottla.core.errors import ProtocolError
 from ottla.testing import Cluster
+from tests.support.waiting import wait_until
 
 SECONDS_MAX = 60.0
 PARTITIONS = 6
@@ -55,13 +55,6 @@ class Member(threading.Thread):
         assert not self.is_alive()
 
 
-def wait_until(condition: Callable[[], object], what: str) -> None:
-    end = time.monotonic() + SECONDS_MAX
-    while not condition():
-        assert time.monotonic() < end, what
-        time.sleep(0.02)
-
-
 def test_a_rolling_restart_of_static_members_rebalances_nobody() -> None:
     with Cluster(brokers=1) as cluster, Admin(cluster.bootstrap) as admin:
         admin.create_topic("t", PARTITIONS)
@@ -80,7 +73,7 @@ def test_a_rolling_restart_of_static_members_rebalances_nobody() -> None:
                 and len(group.members) == len(names)
             )
 
-        wait_until(is_whole, "the group did not become stable")
+        wait_until(is_whole, "a stable group")
         log = cluster.log(1)
         generations = log.count(" is rebalanced: ")
         before = {name: member.given[-1] for name, member in members.items()}
@@ -90,7 +83,7 @@ def test_a_rolling_restart_of_static_members_rebalances_nobody() -> None:
             members[name].stop()
             members[name] = Member(cluster.bootstrap, name)
             member = members[name]
-            wait_until(member.given.__len__, f"{name} got nothing")
+            wait_until(member.given.__len__, f"the assignment of {name}")
         # A rebalance would reach the others by heartbeat.
         time.sleep(1)
         after = {name: member.given for name, member in members.items()}

@@ -28,12 +28,11 @@ from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode
 from ottla.core.problems import Problem, ProblemKind
 from ottla.local.ports import free_ports
-from tests.support.control_plane import until
 from tests.support.in_loop import in_loop
 from tests.support.memory_vfs import MemoryVfs
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 CLUSTER_ID = "a" * 22
-WAIT_SECONDS = 30
 
 
 @pytest.fixture(autouse=True)
@@ -81,7 +80,7 @@ class Controller:
         self.service.sessions.begin(session, self.service.active.not_controller())
         return session
 
-    async def write(self, timeout_ms: int = 1000 * WAIT_SECONDS) -> None:
+    async def write(self, timeout_ms: int = 60_000) -> None:
         command = metadata_pb2.Command(
             controller_epoch=self.log.term,
             elect_preferred_leaders=metadata_pb2.ElectPreferredLeaders(),
@@ -101,7 +100,7 @@ async def quorum_of(count: int) -> AsyncIterator[list[Controller]]:
     controllers = [Controller(one, voters) for one in voters]
     try:
         await (await active_of(controllers)).write()
-        await until(lambda: len({one.log.last_applied for one in controllers}) == 1, WAIT_SECONDS)
+        await async_wait_until(lambda: len({one.log.last_applied for one in controllers}) == 1)
         yield sorted(controllers, key=lambda one: not one.is_active)
     finally:
         for one in controllers:
@@ -110,12 +109,12 @@ async def quorum_of(count: int) -> AsyncIterator[list[Controller]]:
 
 
 async def active_of(controllers: list[Controller]) -> Controller:
-    await until(lambda: any(one.is_active for one in controllers), WAIT_SECONDS)
+    await async_wait_until(lambda: any(one.is_active for one in controllers))
     return next(one for one in controllers if one.is_active)
 
 
 async def stuck_problem(controller: Controller) -> Problem:
-    await until(lambda: bool(controller.problems), WAIT_SECONDS)
+    await async_wait_until(lambda: bool(controller.problems))
     (problem,) = controller.problems
     assert problem.kind is ProblemKind.CONTROLLER_STUCK
     return problem
@@ -132,13 +131,13 @@ async def test_a_replaced_controller_resigns_without_waiting_for_the_limit(
         stuck.disk.responds.clear()
         with contextlib.suppress(ProposalLost):
             await stuck.write(timeout_ms=1)
-        await until(lambda: session.ended is not None, WAIT_SECONDS)
+        await async_wait_until(lambda: session.ended is not None)
         assert session.ended is not None
         assert session.ended.code is ErrorCode.NOT_CONTROLLER
         assert not stuck.is_active
         successor = await active_of(others)
         stuck.disk.responds.set()
-        await until(lambda: stuck.service.active.leader_id == successor.node_id, WAIT_SECONDS)
+        await async_wait_until(lambda: stuck.service.active.leader_id == successor.node_id)
 
 
 @in_loop
@@ -151,7 +150,7 @@ async def test_an_idle_controller_notices_its_disk_and_returns_with_it() -> None
         successor = await active_of(others)
         await successor.write()
         stuck.disk.responds.set()
-        await until(lambda: not stuck.problems and stuck.log.has_caught_up, WAIT_SECONDS)
+        await async_wait_until(lambda: not stuck.problems and stuck.log.has_caught_up)
 
 
 @in_loop
@@ -162,7 +161,7 @@ async def test_the_only_voter_reports_its_disk_and_is_active_again_without_an_el
         assert "no other controller exists" in (await stuck_problem(only)).cause
         assert not only.is_active
         only.disk.responds.set()
-        await until(lambda: only.is_active, WAIT_SECONDS)
+        await async_wait_until(lambda: only.is_active)
         await only.write()
         assert (only.problems, only.log.term) == ([], term)
 
@@ -176,8 +175,8 @@ async def test_a_follower_reports_its_disk_and_the_others_continue() -> None:
         await active.write()
         assert active.problems == []
         follower.disk.responds.set()
-        await until(lambda: follower.log.last_applied == active.log.last_applied, WAIT_SECONDS)
-        await until(lambda: not follower.problems, WAIT_SECONDS)
+        await async_wait_until(lambda: follower.log.last_applied == active.log.last_applied)
+        await async_wait_until(lambda: not follower.problems)
 
 
 @in_loop
@@ -189,7 +188,7 @@ async def test_a_quorum_thread_that_is_stuck_on_a_healthy_disk_is_named(
         monkeypatch.setattr(MetadataStateMachine, "_check_level", lambda _: released.wait(60))
         with contextlib.suppress(ProposalLost):
             await only.write(timeout_ms=1)
-        await until(lambda: any("quorum thread" in p.cause for p in only.problems), WAIT_SECONDS)
+        await async_wait_until(lambda: any("quorum thread" in p.cause for p in only.problems))
         assert not only.is_active
         released.set()
 
@@ -209,7 +208,7 @@ async def test_a_stop_does_not_wait_for_the_disk(monkeypatch: pytest.MonkeyPatch
         stuck.disk.responds.clear()
         with contextlib.suppress(ProposalLost):
             await stuck.write(timeout_ms=1)
-        async with asyncio.timeout(WAIT_SECONDS):
+        async with asyncio.timeout(SECONDS_MAX):
             await stuck.stop()
             await stuck.log.run()
         with pytest.raises(NotLeader):
@@ -226,7 +225,7 @@ async def test_a_voter_without_a_leader_names_the_voters_that_do_not_respond(
     async with quorum_of(3) as (last, *others):
         for one in others:
             await one.stop()
-        await until(lambda: any(p.kind is ProblemKind.NO_QUORUM for p in last.problems), 30)
+        await async_wait_until(lambda: any(p.kind is ProblemKind.NO_QUORUM for p in last.problems))
         (problem,) = last.problems
         assert problem.cause.endswith(f"do not respond: {others[0].node_id}, {others[1].node_id}")
         assert "ottla recover controller" in problem.remedy

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 import confluent_kafka
@@ -13,14 +12,13 @@ from ottla.testing import Cluster
 from tests.support.tiered_topics import (
     EARLIEST_LOCAL,
     LATEST_TIERED,
-    SECONDS_MAX,
     SETTINGS,
     fill,
     local_bytes,
     offset_of,
     tiered_topic,
-    wait_until,
 )
+from tests.support.waiting import attempts, wait_until
 
 LOCAL_BYTES = 30_000
 
@@ -38,9 +36,9 @@ def committed_keys(cluster: Cluster, topic: str) -> list[int]:
         }
     )
     consumer.assign([confluent_kafka.TopicPartition(topic, 0, confluent_kafka.OFFSET_BEGINNING)])
-    keys, deadline = [], time.monotonic() + SECONDS_MAX
+    keys = []
     try:
-        while time.monotonic() < deadline:
+        for _ in attempts("the end of the partition", pause_seconds=0):
             if (record := consumer.poll(0.2)) is None:
                 continue
             if (error := record.error()) is not None:

@@ -28,7 +28,7 @@ from ottla.client.errors import NoClusterError
 from ottla.client.options import ClientOptions
 from ottla.core.clock import Clock, ManualClock
 from tests.support.certificates import Authority, Signed
-from tests.support.control_plane import until
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 Run = Callable[[Coroutine[Any, Any, None]], None]
 
@@ -84,7 +84,7 @@ async def ends(server: Server, context: ssl.SSLContext | None) -> str:
 
 def _ends(port: int, context: ssl.SSLContext | None) -> str:
     # A blocking client: asyncio's drops the alert that says why it leaves.
-    with socket.create_connection(("127.0.0.1", port), timeout=8) as client:
+    with socket.create_connection(("127.0.0.1", port), timeout=SECONDS_MAX) as client:
         host, own_port = client.getsockname()
         try:
             if context is not None:
@@ -114,7 +114,7 @@ def test_a_failed_handshake_is_one_line_with_address_and_cause(
             for cause, context in cases.items():
                 caplog.clear()
                 where = await ends(server, context)
-                await until(lambda: bool(caplog.messages))
+                await async_wait_until(lambda: bool(caplog.messages))
                 assert caplog.messages == [
                     f"client at {where} on listener SECURE: the TLS handshake failed: {cause}"
                 ]
@@ -152,7 +152,7 @@ def test_a_connection_ends_when_the_certificate_of_its_client_expires(
             reader, writer = await asyncio.open_connection(
                 "127.0.0.1", server.ports["SECURE"], ssl=known_client(files)
             )
-            await until(lambda: server.connection_count == 1)
+            await async_wait_until(lambda: server.connection_count == 1)
             clock.advance(1_000)
             server._sweep()
             assert server.connection_count == 1
@@ -193,7 +193,7 @@ def test_handshakes_that_hang_are_bounded_and_yield_to_new_ones(
                 await asyncio.open_connection("127.0.0.1", server.ports["SECURE"]) for _ in range(2)
             ]
             await ends(server, known_client(files))
-            assert await asyncio.wait_for(silent[0][0].read(), 30) == b""
+            assert await asyncio.wait_for(silent[0][0].read(), SECONDS_MAX) == b""
             assert not silent[1][0].at_eof()
             for _, writer in silent:
                 writer.close()
@@ -209,7 +209,9 @@ def test_a_proxy_header_from_an_unlisted_address_is_named(
             with socket.create_connection(("127.0.0.1", server.ports["SECURE"])) as proxy:
                 await asyncio.sleep(0.05)
                 proxy.sendall(b"PROXY TCP4 192.0.2.7 127.0.0.1 4000 9092\r\n")
-                await until(lambda: "ottla.proxy.protocol.trusted.proxies" in caplog.text)
+                await async_wait_until(
+                    lambda: "ottla.proxy.protocol.trusted.proxies" in caplog.text
+                )
 
     run(test())
 

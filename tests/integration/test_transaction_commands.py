@@ -29,6 +29,7 @@ from ottla.protocol.messages.produce_response import ProduceResponse
 from ottla.record.build import build_batch
 from ottla.testing import Cluster
 from tests.support.shell import OTTLA
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 WAIT_S = 30.0
 
@@ -87,7 +88,7 @@ def write_without_transaction(bootstrap: str, transactional_id: str) -> None:
         assert leader.leader_id is not None
         connection = client.connection(leader.leader_id)
         pending = connection.send(
-            ApiKey.PRODUCE, ProduceRequest(transactional_id, -1, 5_000, topics), version=11
+            ApiKey.PRODUCE, ProduceRequest(transactional_id, -1, 30_000, topics), version=11
         )
         response = connection.receive(pending, ProduceResponse)
         assert response.responses[0].partition_responses[0].error_code == 0
@@ -254,10 +255,12 @@ def test_consume_transform_produce_exactly_once(cluster: Cluster) -> None:
     expected = sorted(b"<%d>" % number for number in range(count))
     with Consumer(cluster.bootstrap, isolation="read_committed") as reader:
         reader.assign_topic("shouts", "earliest")
-        assert sorted(r.value or b"" for r in reader.records(idle_seconds=2)) == expected
+        found = [*reader.records(idle_seconds=SECONDS_MAX, max_records=count)]
+        assert sorted(record.value or b"" for record in found) == expected
+        assert reader.poll(1) == []
     with Consumer(cluster.bootstrap) as reader:
         reader.assign_topic("shouts", "earliest")
-        assert len(list(reader.records(idle_seconds=1))) > count
+        assert len(list(reader.records(idle_seconds=SECONDS_MAX, max_records=count + 1))) > count
     others = ck.Consumer(
         {
             "bootstrap.servers": cluster.bootstrap,
@@ -291,8 +294,8 @@ def test_a_second_producer_fences_the_first(cluster: Cluster) -> None:
             with pytest.raises(ProducerFencedError):
                 old.commit()
             new.commit()
-    read = ("consume", "fenced", "--from-beginning", "--timeout", "1", "--isolation")
-    assert ottla(cluster, *read, "read_committed").split() == ["new"]
+    read = ("consume", "fenced", "--to-end", "--isolation")
+    assert wait_until(lambda: ottla(cluster, *read, "read_committed").split()) == ["new"]
     assert ottla(cluster, *read, "read_uncommitted").split() == ["old", "new"]
 
 

@@ -7,8 +7,7 @@ import os
 import pty
 import shutil
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import confluent_kafka
@@ -20,6 +19,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_text
 from ottla.testing import Cluster
 from tests.support.shell import OTTLA
+from tests.support.waiting import wait_until
 
 SETTINGS = {
     "ottla.topic.undelete.ms": 3_600_000,
@@ -45,13 +45,6 @@ def done(cluster: Cluster, *arguments: str) -> str:
     result = ottla(cluster, *arguments)
     assert result.returncode == 0, result.stderr
     return result.stdout
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, "the condition did not become true in time"
-        time.sleep(0.05)
 
 
 def write(cluster: Cluster, topic: str, count: int) -> list[bytes]:
@@ -106,7 +99,7 @@ def test_an_undeletion_survives_restarts_and_brokers_that_are_away(three: Cluste
         assert {one.name: one.value for one in settings}["retention.ms"] == "123456789"
         assert admin.describe_topic("orders").topic_id == created.topic_id
         three.start(2)
-        until(lambda: len(admin.describe_topic("orders").partitions[0].isr) == 3)
+        wait_until(lambda: len(admin.describe_topic("orders").partitions[0].isr) == 3)
         assert [one.name for one in folders(three, "orders")] == ["orders-0"] * 3
 
 
@@ -140,12 +133,12 @@ def test_a_replica_whose_folder_is_gone_copies_the_records_of_another(three: Clu
         values = write(three, "thinned", 20)
         replicas = admin.describe_topic("thinned").partitions[0].replicas
         admin.delete_topic("thinned")
-        until(lambda: are_kept(three, "thinned", 3))
+        wait_until(lambda: are_kept(three, "thinned", 3))
         for node_id in replicas[:2]:
             shutil.rmtree(*folders(three, "thinned", str(node_id)))
         done(three, "topic", "undelete", "thinned")
         assert read(three, "thinned") == values
-        until(lambda: len(admin.describe_topic("thinned").partitions[0].isr) == 3)
+        wait_until(lambda: len(admin.describe_topic("thinned").partitions[0].isr) == 3)
 
 
 def test_an_undeletion_says_that_all_folders_are_gone_and_how_to_continue(three: Cluster) -> None:
@@ -153,14 +146,14 @@ def test_an_undeletion_says_that_all_folders_are_gone_and_how_to_continue(three:
         admin.create_topic("lost", 1, 3)
         write(three, "lost", 20)
         admin.delete_topic("lost")
-        until(lambda: are_kept(three, "lost", 3))
+        wait_until(lambda: are_kept(three, "lost", 3))
         for folder in folders(three, "lost"):
             shutil.rmtree(folder)
         result = ottla(three, "topic", "undelete", "lost")
         assert result.returncode == 1
         assert "ottla leader elect --topic lost --unclean" in result.stderr
         done(three, "leader", "elect", "--topic", "lost", "--unclean")
-        until(lambda: len(admin.describe_topic("lost").partitions[0].isr) == 3)
+        wait_until(lambda: len(admin.describe_topic("lost").partitions[0].isr) == 3)
         assert write(three, "lost", 1) == read(three, "lost")
 
 
@@ -174,7 +167,7 @@ def test_a_purged_topic_leaves_all_disks_also_that_of_a_broker_that_is_away(thre
         done(three, "topic", "delete", "early", "late", "--purge")
         assert not {"early", "late"} & {topic.name for topic in admin.list_deleted_topics()}
         three.start(3)
-        until(lambda: not folders(three, "early") and not folders(three, "late"))
+        wait_until(lambda: not folders(three, "early") and not folders(three, "late"))
 
 
 def test_internal_topics_and_the_audit_topic_need_execute(three: Cluster) -> None:
@@ -232,7 +225,7 @@ def test_a_deleted_topic_is_purged_when_its_time_is_over_and_deletion_can_be_dis
         with Admin(cluster.bootstrap) as admin:
             admin.create_topic("brief", 1, 1)
             admin.delete_topic("brief")
-            until(lambda: not folders(cluster, "brief") and not admin.list_deleted_topics())
+            wait_until(lambda: not folders(cluster, "brief") and not admin.list_deleted_topics())
         assert "no deleted topic 'brief'" in ottla(cluster, "topic", "undelete", "brief").stderr
     with (
         Cluster(brokers=1, settings={"delete.topic.enable": False}) as cluster,
@@ -270,7 +263,7 @@ def test_transactions_that_end_while_their_topic_is_deleted_stay_whole(
         for producer in producers.values():
             producer.begin_transaction()
         if is_created_again:
-            until(lambda: not [t for t in admin.list_transactions() if "Prepare" in t.state])
+            wait_until(lambda: not [t for t in admin.list_transactions() if "Prepare" in t.state])
             admin.delete_topic(topic)
     done(three, "topic", "undelete", topic, f"--id={uuid_text(topic_id)}")
     for value, producer in producers.items():  # each ends its next transaction in the other way
@@ -278,4 +271,4 @@ def test_transactions_that_end_while_their_topic_is_deleted_stay_whole(
         assert producer.flush(60) == 0
     producers[b"committed"].abort_transaction(60)
     producers[b"aborted"].commit_transaction(60)
-    until(lambda: read(three, topic) == [b"committed", b"after aborted"])
+    wait_until(lambda: read(three, topic) == [b"committed", b"after aborted"])

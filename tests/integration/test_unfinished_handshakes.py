@@ -27,10 +27,10 @@ from controller.quorum.listening import RaftListener
 from controller.quorum.messages import Events, Identity
 from controller.quorum.tls import PemContents, QuorumTls
 from tests.support.certificates import Authority, Signed
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 STRANGER = "127.0.0.2"
 """Another address than that of the nodes. All of 127.0.0.0/8 is this machine."""
-SECONDS_MAX = 20.0
 
 
 @pytest.fixture(scope="module")
@@ -98,6 +98,7 @@ def test_silent_strangers_do_not_keep_a_node_out(
     run: Any, signed: Signed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(accepting, "HANDSHAKES_MAX", 5)
+    monkeypatch.setattr(accepting, "HANDSHAKE_SECONDS_MAX", 600)
 
     async def story() -> None:
         async with Listening(signed) as node:
@@ -188,10 +189,12 @@ def raft_listener(
 def test_the_raft_listener_limits_connections(
     signed: Signed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    limits = {"max_allowed_incoming_connections": 5, "server_handshake_timeout_ms": 600_000}
     with (
-        raft_listener(signed, monkeypatch, max_allowed_incoming_connections=5) as (port, _),
+        raft_listener(signed, monkeypatch, **limits) as (port, _),
         strangers(port, 8) as silent,
     ):
+        wait_until(lambda: sum(is_closed(stranger, 0.01) for stranger in silent) >= 3)
         assert sum(is_closed(stranger, 0.2) for stranger in silent) == 3
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-import time
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -14,6 +13,7 @@ from ottla import __version__
 from ottla.local.plan import to_toml
 from ottla.testing import Cluster
 from tests.support.shell import OTTLA
+from tests.support.waiting import attempts
 
 SECONDS_MAX = 60
 
@@ -34,9 +34,9 @@ def test_the_status_shows_the_version_of_a_controller_that_is_no_broker(tmp_path
         command = [sys.executable, "-m", "broker.main", "--config", str(changed)]
         node = subprocess.Popen(command)
         try:
-            deadline = time.monotonic() + SECONDS_MAX
-            while (found := status(cluster))[1]["state"] != "running":
-                assert time.monotonic() < deadline, found
+            for _ in attempts(lambda: status(cluster)):
+                if (found := status(cluster))[1]["state"] == "running":
+                    break
         finally:
             node.terminate()
             node.wait(SECONDS_MAX)

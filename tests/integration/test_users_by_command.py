@@ -107,7 +107,7 @@ def test_a_user_gets_a_password_and_rights_and_loses_them(ottla: Commands) -> No
         producer.send("orders", b"hello")
     with Consumer(ottla.address, group="g", offset_reset="earliest", security=alice) as consumer:
         consumer.subscribe(["orders"])
-        assert [record.value for record in consumer.poll(20)] == [b"hello"]
+        assert [record.value for record in consumer.poll(SECONDS_MAX)] == [b"hello"]
 
     assert "topic:ord --prefix" in ottla("acl", "remove", "alice")
     assert "Removed alice" in ottla("user", "remove", "alice")

@@ -13,7 +13,7 @@ from confluent_kafka import KafkaException
 from ottla.client import Admin
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
-from tests.integration.test_share_consumer import work, worker
+from tests.support.confluent_share_worker import work, worker
 from tests.support.members import KINDS, Member
 from tests.support.one_partition import (
     SECONDS_MAX,
@@ -25,7 +25,10 @@ from tests.support.one_partition import (
     send,
     write,
 )
-from tests.support.queue_commands import Queue, eventually
+from tests.support.queue_commands import Queue
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.default_leases
 
 DAY_MS = 86_400_000
 
@@ -132,7 +135,7 @@ def test_a_share_lock_expires(cluster: Cluster) -> None:
     queue = Queue(cluster.bootstrap, "jobs")
     queue.produce(1)
     with worker(queue) as stuck:
-        eventually(lambda: len(stuck.poll(0.1)), 1)
+        wait_until(lambda: len(stuck.poll(0.1)) == 1)
         with worker(queue) as other:
             cluster.advance(minutes=8)
             assert len(other.poll(0.3)) == 0

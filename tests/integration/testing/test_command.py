@@ -11,7 +11,7 @@ from typing import Any
 
 from ottla.client import Admin
 from ottla.local.ports import port_is_free
-from tests.support.queue_commands import eventually
+from tests.support.waiting import wait_until
 
 COMMAND = [str(Path(sys.executable).with_name("ottla")), "test-cluster", "--json", "-n", "1"]
 
@@ -70,7 +70,7 @@ def test_it_ends_when_its_parent_is_killed_although_its_input_stays_open() -> No
         parent.stdin.flush()
         assert json.loads(parent.stdout.readline()) == {"result": None}
         parent.kill()
-        eventually(lambda: is_gone(ready), True)
+        wait_until(lambda: is_gone(ready))
 
 
 def test_without_input_it_runs_until_a_signal() -> None:

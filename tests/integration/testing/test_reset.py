@@ -24,7 +24,9 @@ from tests.support.one_partition import (
     open_transaction,
     write,
 )
-from tests.support.queue_commands import eventually
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.default_leases
 
 
 def test_topics_groups_and_transactions_are_deleted_for_good(
@@ -52,7 +54,7 @@ def test_topics_groups_and_transactions_are_deleted_for_good(
 def test_a_member_that_waits_in_a_rebalance_is_removed(cluster: Cluster, admin: Admin) -> None:
     with closing(Member(cluster.bootstrap, "classic", "")), ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(Member, cluster.bootstrap, "classic", "")
-        eventually(lambda: admin.list_groups()[0].state, "PreparingRebalance")
+        wait_until(lambda: admin.list_groups()[0].state == "PreparingRebalance")
         cluster.reset()
         assert getattr(waiting.exception(), "code", None) is ErrorCode.UNKNOWN_MEMBER_ID
         assert admin.list_groups() == []

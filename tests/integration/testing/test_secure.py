@@ -18,9 +18,8 @@ from ottla.protocol.messages.create_delegation_token_request import CreateDelega
 from ottla.protocol.messages.describe_delegation_token_request import DescribeDelegationTokenRequest
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.testing import Cluster
-from tests.integration.test_delegation_tokens import log_in
-from tests.integration.test_sasl_listener import Client
 from tests.support.in_loop import in_loop
+from tests.support.sasl_client import Client, log_in
 
 SETTINGS = {
     "delegation.token.secret.key": "the key of this test",
