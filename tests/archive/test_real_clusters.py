@@ -13,7 +13,7 @@ from ottla.core.backup import RestoreRequest
 from ottla.local import processes
 from ottla.local.cluster import LocalCluster
 from ottla.testing import Cluster
-from tests.support.operating import until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.scenario
 
@@ -44,7 +44,7 @@ def restored(cluster: Cluster, topic: str, point: str) -> list[tuple]:
     request = RestoreRequest(point_name=point, topic=topic, new_name=f"{topic}-{point}")
     with Admin(cluster.bootstrap) as admin:
         admin.restore(request)
-        until(lambda: all(one.is_finished for one in admin.restore_progress()))
+        wait_until(lambda: all(one.is_finished for one in admin.restore_progress()))
     return read(cluster, f"{topic}-{point}")
 
 
@@ -83,7 +83,7 @@ def test_a_restore_point_keeps_what_compaction_has_removed(tmp_path: Path):
             return admin.backup_status().records_bytes < 1_000_000
 
         admin.create_restore_point("large")
-        until(is_rewritten)
+        wait_until(is_rewritten)
         admin.forget_restore_point("large")
         admin.prune_archive()
         assert sum(path.stat().st_size for path in tmp_path.glob("*/data/*")) < 1_000_000
@@ -104,7 +104,7 @@ def test_the_archive_follows_an_unclean_election_and_keeps_the_lost_records(tmp_
         admin.create_restore_point("before")
         cluster.kill(leader)
         cluster.start(follower)
-        until(lambda: admin.describe_topic(topic).partitions[0].leader_id == follower)
+        wait_until(lambda: admin.describe_topic(topic).partitions[0].leader_id == follower)
         cluster.start(leader)
         send(cluster, topic, [(None, b"new")] * 2)
         admin.create_restore_point("after")

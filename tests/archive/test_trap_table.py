@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
-TESTS = Path(__file__).parents[1]
+from tests.support.paths import ROOT
+
+TESTS = ROOT / "tests"
 ROWS = re.findall(
     r"^\| (\d+) \| .* \|(.*)\|$", (TESTS / "archive/README.md").read_text("utf-8"), re.M
 )

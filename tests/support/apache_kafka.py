@@ -12,17 +12,18 @@ import re
 import socket
 import subprocess
 import threading
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from ottla.local.ports import free_ports
+from tests.support.paths import ROOT
+from tests.support.waiting import attempts
 
 JARS_VARIABLE = "OTTLA_KAFKA_JARS"
 START_SECONDS_MAX = 90.0
 STOP_SECONDS_MAX = 60.0
 TOOL_SECONDS_MAX = 120.0
-_TOOLS = Path(__file__).parents[1] / "conformance" / "kafka" / "Tools.java"
+_TOOLS = ROOT / "tests" / "conformance" / "kafka" / "Tools.java"
 _RECORD = re.compile(r"^\| offset: (\d+) ")
 _GAP_BEFORE_A_FILE = re.compile(
     r"^Non-consecutive offsets in \S*/(?P<base>\d{20})\.log\n  -1 is followed by (?P<offset>\d+)\n",
@@ -241,14 +242,16 @@ class ApacheKafka:
 
     def _wait_serving(self) -> None:
         assert self._process is not None
-        deadline = time.monotonic() + START_SECONDS_MAX
-        while time.monotonic() < deadline and self._process.poll() is None:
+
+        def output() -> str:
+            return (self._folder / "output.log").read_text("utf-8", "replace")
+
+        for _ in attempts(output, seconds_max=START_SECONDS_MAX):
+            assert self._process.poll() is None, output()
             with socket.socket() as probe:
                 probe.settimeout(1)
                 if probe.connect_ex(("127.0.0.1", self._ports[0])) == 0:
                     return
-            time.sleep(0.1)
-        raise AssertionError((self._folder / "output.log").read_text("utf-8", "replace"))
 
     def kill(self) -> None:
         """SIGKILL; nothing happens when it has ended."""

@@ -6,7 +6,6 @@ import asyncio
 import signal
 import sys
 import threading
-import time
 from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import asynccontextmanager
@@ -18,6 +17,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from ottla.app import Answer, App, Record, Reject, SendError, Sent
 from ottla.client.admin import Admin
+from tests.support.waiting import async_wait_until, attempts
 
 SECONDS_MAX = 60
 STORIES = {}
@@ -31,12 +31,6 @@ BROKER_SETTINGS = {
 @dataclass
 class Order:
     id: int
-
-
-async def until(condition):
-    async with asyncio.timeout(SECONDS_MAX):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.05)
 
 
 class Scene:
@@ -69,20 +63,20 @@ class Scene:
     def read(self, topic):
         """The committed records of partition 0."""
         settings = {"group.id": "reader", "enable.auto.commit": False, "fetch.wait.max.ms": 20}
-        found, deadline = [], time.monotonic() + SECONDS_MAX
+        found = []
         dirty = {**self.config, **settings, "isolation.level": "read_uncommitted"}
         with Consumer(dirty) as consumer:
             _, end = consumer.get_watermark_offsets(TopicPartition(topic, 0), SECONDS_MAX)
         with Consumer({**self.config, **settings, "enable.partition.eof": True}) as consumer:
             consumer.assign([TopicPartition(topic, 0, 0)])
-            while time.monotonic() < deadline:
+            for _ in attempts(f"the end of all transactions in {topic}", pause_seconds=0):
                 if (message := consumer.poll(0.1)) is None:
                     continue
                 if message.error() is None:
                     found.append(message)
                 elif (message.offset() or 0) >= end:
-                    return found
-        raise AssertionError(f"{topic} has an open transaction")
+                    break
+        return found
 
     def numbers(self, topic):
         return [int(message.value()) for message in self.read(topic)]
@@ -160,7 +154,7 @@ async def a_zombie_is_fenced_and_joins_again(scene, exactly_once=False):
         try:
             assert zombie.stdout.readline()
             async with app:
-                await until(lambda: 2 in seen)
+                await async_wait_until(lambda: 2 in seen)
             zombie.send_signal(signal.SIGCONT)
             assert any(b"joins its group again" in line for line in zombie.stderr)
             await app.send(scene.name, 3)
@@ -184,10 +178,12 @@ async def a_call_longer_than_the_poll_interval_keeps_the_membership(scene):
         seen.append(n)
 
     async with app:
-        await until(lambda: "offset 5, key 'k' has lasted over 10 s" in "".join(app.problems()))
+        await async_wait_until(
+            lambda: "offset 5, key 'k' has lasted over 10 s" in "".join(app.problems())
+        )
         await asyncio.sleep(1.5)
         gate.set()
-        await until(lambda: len(seen) >= 12_000 and app.healthy())
+        await async_wait_until(lambda: len(seen) >= 12_000 and app.healthy())
     assert seen == list(range(12_000)), f"{len(seen)} calls for {len(set(seen))} records"
 
 
@@ -212,11 +208,11 @@ async def members_join_and_leave_without_a_repeated_call(scene, config=None, **o
         app.listener(scene.name, to=scene.out, workers=4, **options)(handle)
 
     async with first:
-        await until(lambda: seen)
+        await async_wait_until(lambda: seen)
         async with second:
-            await until(lambda: len(members) == 2)
+            await async_wait_until(lambda: len(members) == 2)
             assert await first.stop()
-            await until(lambda: len(seen) >= 10_000)
+            await async_wait_until(lambda: len(seen) >= 10_000)
     assert_complete_and_in_key_order(seen, 10_000, 40)
     assert_complete_and_in_key_order(scene.numbers(scene.out), 10_000, 40)
 
@@ -234,11 +230,11 @@ async def a_retry_holds_only_its_key_and_a_restart_repeats_nothing_else(scene, *
         return n
 
     async with app:
-        await until(lambda: 4 in seen)
+        await async_wait_until(lambda: 4 in seen)
         assert app.healthy()
     assert (seen, scene.committed(), app.healthy()) == ([0, 1, 4], 0, False)
     async with app:
-        await until(lambda: 2 in seen)
+        await async_wait_until(lambda: 2 in seen)
     assert (scene.numbers(scene.out), scene.committed()) == ([1, 4, 0, 2], 5)
     assert [letter.value() for letter in scene.read(scene.dlt)] == [b"poison"]
 
@@ -255,7 +251,7 @@ async def a_refused_answer_makes_only_its_record_a_dead_letter(scene, **options)
         return value
 
     async with app:
-        await until(lambda: len(seen) == 3)
+        await async_wait_until(lambda: len(seen) == 3)
     assert (scene.numbers(scene.out), scene.committed()) == ([0, 2], 3)
     (letter,) = scene.read(scene.dlt)
     assert dict(letter.headers())["ottla_dlt-omitted"] == b"value"
@@ -273,15 +269,15 @@ async def a_slow_record_among_fast_ones_delays_only_its_key(scene, blocking):
 
     async def on_loop(n: int):
         if n == 5_000:
-            await until(gate.is_set)
+            await async_wait_until(gate.is_set)
         return on_thread(n)
 
     app.listener(scene.name, to=scene.out, workers=4)(on_thread if blocking else on_loop)
     async with app:
-        await until(lambda: len(seen) == 9_900)
-        await until(lambda: scene.committed() == 5_000)
+        await async_wait_until(lambda: len(seen) == 9_900)
+        await async_wait_until(lambda: scene.committed() == 5_000, pause_seconds=0.05)
         gate.set()
-        await until(lambda: len(seen) == 10_000)
+        await async_wait_until(lambda: len(seen) == 10_000)
     assert_complete_and_in_key_order(scene.numbers(scene.out), 10_000, 50)
 
 
@@ -299,7 +295,7 @@ async def failing_records_become_dead_letters_after_their_attempts(scene):
             raise Reject("fraud")
 
     async with app:
-        await until(lambda: (4, 1) in seen)
+        await async_wait_until(lambda: (4, 1) in seen)
     assert seen == [(0, 1), (0, 2), (0, 3), (1, 1), (4, 1)]
     reasons = [b"no stock", b"fraud", b"not a valid Order", b"tombstone"]
     for letter, reason in zip(scene.read(scene.dlt), reasons, strict=True):
@@ -318,7 +314,7 @@ async def poison_in_a_batch_takes_no_other_record_along(scene, **options):
         return numbers
 
     async with app:
-        await until(lambda: batches and 299 in batches[-1])
+        await async_wait_until(lambda: batches and 299 in batches[-1])
     assert (max(map(len, batches)), batches.count([77])) == (50, 2)
     assert scene.numbers(scene.out) == [n for n in range(300) if n not in (77, 170)]
     assert [letter.value() for letter in scene.read(scene.dlt)] == [b"77", b"x"]
@@ -345,7 +341,7 @@ async def exactly_once_discards_the_sends_of_failed_attempts(scene, blocking):
     listen = app.listener(scene.name, to=scene.out, workers=4, retry=[0], exactly_once=True)
     listen(on_thread if blocking else on_loop)
     async with app:
-        await until(lambda: len(seen) == 100)
+        await async_wait_until(lambda: len(seen) == 100)
     assert Counter(scene.numbers(scene.out)) == Counter(n for n in range(-100, 101) if n)
 
 
@@ -357,15 +353,15 @@ async def a_stop_finishes_the_call_in_progress_or_leaves_its_record(scene):
     @app.listener(scene.name, to=scene.out)
     async def handle(n: int):
         seen.append(n)
-        await until(lambda: n == 0 and "stopping" in seen)
+        await async_wait_until(lambda: n == 0 and "stopping" in seen)
         return n
 
     await app.start()
-    await until(lambda: seen)
+    await async_wait_until(lambda: seen)
     asyncio.get_running_loop().call_later(0.3, seen.append, "stopping")
     assert await app.stop()
     await app.start()
-    await until(lambda: 1 in seen)
+    await async_wait_until(lambda: 1 in seen)
     assert not await app.stop(timeout=0.1)
     assert (seen, scene.numbers(scene.out), scene.committed()) == ([0, "stopping", 1], [0], 1)
 
@@ -386,7 +382,7 @@ async def listeners_wait_for_their_topics_and_pass_tombstones_on(scene):
         scene.fill([])
         await app.send(scene.name, Order(1), key=b"\xff", headers={"h": "ü"})
         await app.send(scene.name, None, key=b"\xff")
-        await until(lambda: len(seen) == 2)
+        await async_wait_until(lambda: len(seen) == 2)
     assert seen == [
         (scene.out, b"\xff!", Order(1), {"h": "ü".encode()}),
         (scene.out, b"\xff!", None, {}),
@@ -413,7 +409,7 @@ async def aborted_records_are_skipped_and_markers_are_no_lag(scene):
     app, seen = scene.app(lifespan=lifespan), []
     app.listener(scene.name)(lambda value: seen.append(value))
     async with app:
-        await until(lambda: seen[1:] and scene.committed() == 4)
+        await async_wait_until(lambda: seen[1:] and scene.committed() == 4, pause_seconds=0.05)
     assert seen == ["open", b"commit_transaction", "close"]
 
 
@@ -430,9 +426,9 @@ async def a_paused_partition_holds_no_other_and_resumes_without_a_gap(scene):
         seen.append(record.value)
 
     async with app:
-        await until(lambda: blocked)
+        await async_wait_until(lambda: blocked)
         await app.send(scene.name, -1, partition=1 - min(blocked))
-        await until(lambda: len(seen) > 12_000)
+        await async_wait_until(lambda: len(seen) > 12_000)
     assert seen == list(range(-1, 12_000))
 
 

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 
 import confluent_kafka
+
+from tests.support.waiting import SECONDS_MAX, attempts
 
 
 def commit_offsets(
     bootstrap: str,
     group: str,
     offsets: Mapping[tuple[str, int], int],
-    seconds_max: float = 60.0,
+    seconds_max: float = SECONDS_MAX,
     client_config: Mapping[str, str] | None = None,
 ) -> None:
     """Commit; the first commits of a cluster are refused until its coordinators are made."""
@@ -28,15 +29,13 @@ def commit_offsets(
         confluent_kafka.TopicPartition(topic, partition, offset)
         for (topic, partition), offset in offsets.items()
     ]
-    deadline = time.monotonic() + seconds_max
+    errors: list[Exception] = []
     try:
-        while True:
+        for _ in attempts(lambda: errors[-1], seconds_max=seconds_max, pause_seconds=0.2):
             try:
                 consumer.commit(offsets=wanted, asynchronous=False)
                 return
-            except confluent_kafka.KafkaException:
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(0.2)
+            except confluent_kafka.KafkaException as error:
+                errors.append(error)
     finally:
         consumer.close()

@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import replace
 
 from broker.common.internal.server import GrpcServer
@@ -24,6 +23,7 @@ from ottla.core.clock import SystemClock
 from ottla.core.identifiers import random_uuid
 from storage.directory import StopState
 from tests.support.memory_metadata_log import MemoryQuorum, MemoryVoter
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 CLUSTER = "control-plane-cluster1"
 RNG = random.Random(11)
@@ -171,9 +171,9 @@ class ControlPlane:
     async def start_brokers(self, count: int) -> list[BrokerNode]:
         nodes = [await self.start_broker(broker_id) for broker_id in range(1, count + 1)]
         for node in nodes:
-            await within(5, node.client.unfenced.wait())
+            await asyncio.wait_for(node.client.unfenced.wait(), SECONDS_MAX)
         for node in nodes:
-            await until(
+            await async_wait_until(
                 lambda node=node: (
                     sum(not b.fenced for b in node.cache.state.brokers.values())  # type: ignore[misc]
                     == count
@@ -196,17 +196,3 @@ async def control_plane(controllers: int = 1, **settings: int) -> AsyncIterator[
         yield plane
     finally:
         await plane.close()
-
-
-async def within(seconds: float, awaitable: object) -> object:
-    async with asyncio.timeout(seconds):
-        return await awaitable  # type: ignore[misc]
-
-
-async def until(condition: Callable[[], bool], seconds: float = 5) -> float:
-    """Wait for something that another task brings about; how long it took."""
-    start = time.monotonic()
-    async with asyncio.timeout(seconds):
-        while not condition():  # noqa: ASYNC110 - conditions of several tasks
-            await asyncio.sleep(0.002)
-    return time.monotonic() - start

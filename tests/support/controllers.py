@@ -19,6 +19,7 @@ from controller.state_machine import Crossing, MetadataStateMachine
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.memory_metadata_log import MemoryQuorum, MemoryVoter
+from tests.support.waiting import async_wait_until
 
 CLUSTER = "a" * 22
 REPLACED = ProtocolError(ErrorCode.NETWORK_EXCEPTION, "replaced")
@@ -98,16 +99,11 @@ class ControllerHarness:
     async def live_broker(self, broker_id: int) -> BrokerSession:
         await self.register(broker_id)
         session = self.session(broker_id)
-        await self.until(lambda: not self.fenced(broker_id))
+        await async_wait_until(lambda: not self.fenced(broker_id))
         return session
 
     def fenced(self, broker_id: int) -> bool:
         return self.image.state.brokers[broker_id].fenced
-
-    async def until(self, condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(2):
-            while not condition():  # noqa: ASYNC110 - conditions of several tasks
-                await asyncio.sleep(0.001)
 
     async def settle(self) -> None:
         """Let everything happen that can happen now, a few ticks of the active controller included.
@@ -131,7 +127,7 @@ async def running_controller(
     try:
         if elect:
             harness.quorum.elect(1)
-            await harness.until(lambda: harness.active.controller_epoch is not None)
+            await async_wait_until(lambda: harness.active.controller_epoch is not None)
         yield harness
         assert not running.done()
     finally:

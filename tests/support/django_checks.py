@@ -16,6 +16,7 @@ from django.db import connection, transaction
 from ottla.app import App, Record
 from ottla.app.database_connections import implicit_dependencies
 from ottla.app.django import Outbox
+from tests.support.waiting import async_wait_until
 
 NOW_MS = int(time.time()) * 1000
 folder, plain_topic, async_topic, pool_topic = sys.argv[1:]
@@ -81,9 +82,8 @@ with transaction.atomic():  # as in a TestCase
 
 
 async def main():
-    async with app, asyncio.timeout(60):
-        while any(len(found) < 8 for found in calls.values()):  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
+    async with app:
+        await async_wait_until(lambda: all(len(found) >= 8 for found in calls.values()))
     for found in calls.values():
         assert [record.value for record, _, _ in found] == list(range(8)), found
         assert 2 <= len({pid for _, pid, _ in found}) <= 4, "connections are not reused"
@@ -92,11 +92,8 @@ async def main():
         assert len({record.headers["ottla-event-id"] for record, _, _ in found}) == 8
     assert {queries for _, _, queries in calls[plain_topic]} == {1}
     pids = [pid for _, pid, _ in calls[plain_topic] + calls[async_topic]]
-    async with asyncio.timeout(30):
-        while observer.execute(  # noqa: ASYNC110
-            "SELECT pid FROM pg_stat_activity WHERE pid = ANY(%s)", [pids]
-        ).fetchall():
-            await asyncio.sleep(0.02)
+    still_open = "SELECT pid FROM pg_stat_activity WHERE pid = ANY(%s)"
+    await async_wait_until(lambda: not observer.execute(still_open, [pids]).fetchall())
 
 
 asyncio.run(main())

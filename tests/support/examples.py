@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from functools import cache
 
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 from hypothesis.internal import reflection
 from hypothesis.internal.conjecture import providers
 from hypothesis.internal.constants_ast import Constants
@@ -23,9 +23,11 @@ EXAMPLES_LONG = 10_000
 _EXAMPLES_MIN = 2
 """The first example of Hypothesis is always the simplest one."""
 
-settings.register_profile("ottla", deadline=None, derandomize=True)
+_UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
+
+settings.register_profile("ottla", _UNTIMED, derandomize=True)
 settings.register_profile(QUICK_PROFILE, settings.get_profile("ottla"), max_examples=10)
-settings.register_profile(LONG_PROFILE, max_examples=EXAMPLES_LONG, deadline=None)
+settings.register_profile(LONG_PROFILE, _UNTIMED, max_examples=EXAMPLES_LONG)
 settings.load_profile("ottla")
 
 

@@ -16,7 +16,6 @@ import json
 import os
 import shutil
 import subprocess
-import time
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -28,10 +27,10 @@ from obstore.exceptions import BaseError
 from obstore.store import S3Store
 
 from ottla.local.ports import free_ports
+from tests.support.paths import ROOT
+from tests.support.waiting import attempts
 
-SERVERS = Path(
-    os.environ.get("OTTLA_OBJECT_STORES") or Path(__file__).parents[2] / ".object-stores"
-)
+SERVERS = Path(os.environ.get("OTTLA_OBJECT_STORES") or ROOT / ".object-stores")
 KINDS = ("folder", "s3", "az")
 BUCKET = "archive"
 KEY_ID = "dummy"
@@ -194,16 +193,19 @@ def _running(
             stdout=output,
             stderr=output,
         )
+    errors: list[Exception] = []
+
+    def last_state() -> str:
+        return f"{errors[-1]}\n{log.read_text()[-2000:]}"
+
     try:
-        deadline = time.monotonic() + _START_SECONDS_MAX
-        while True:
+        for _ in attempts(last_state, seconds_max=_START_SECONDS_MAX, pause_seconds=0.2):
             try:
                 prepare()
                 break
             except (OSError, BaseError) as error:
-                if server.poll() is not None or time.monotonic() > deadline:
-                    raise AssertionError(log.read_text()[-2000:]) from error
-                time.sleep(0.2)
+                errors.append(error)
+                assert server.poll() is None, last_state()
         yield server.pid
     finally:
         server.kill()

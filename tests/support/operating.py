@@ -7,24 +7,16 @@ import shutil
 import subprocess
 import time
 import urllib.request
-from pathlib import Path
 
 from ottla.client import Admin, Consumer, Producer
 from ottla.client.model import OffsetSpec
 from ottla.local.ports import free_ports
 from ottla.local.readiness import problems_at
+from tests.support.paths import ROOT
 from tests.support.shell import BIN
+from tests.support.waiting import wait_until
 
-RECOVERIES = (Path(__file__).parents[2] / "docs" / "recovery.md").read_text("utf-8")
-
-
-def until(condition, seconds_max=60):
-    """The first true result of `condition`."""
-    deadline = time.monotonic() + seconds_max
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "the condition was not met in time"
-        time.sleep(0.05)
-    return result
+RECOVERIES = (ROOT / "docs" / "recovery.md").read_text("utf-8")
 
 
 def ottla(cluster, command):
@@ -57,8 +49,8 @@ def reported(cluster, node_id, kind, *options):
     def find():
         return next((one for one in problems_at(address, "") or () if one.kind == kind), None)
 
-    until(find)
-    until(lambda: f"{kind}: " in cluster.log(node_id))
+    wait_until(find)
+    wait_until(lambda: f"{kind}: " in cluster.log(node_id))
     with urllib.request.urlopen(f"http://{address}/metrics", timeout=30) as page:
         assert f'ottla_node_problem{{kind="{kind}"}} 1' in page.read().decode()
     done = ottla(cluster, " ".join(["ottla doctor --json", *options]))
@@ -87,7 +79,7 @@ def read(cluster, topic):
             found.extend((one.offset, int(one.value)) for one in consumer.poll(0.2))
             return len(found) >= end
 
-        until(read_more)
+        wait_until(read_more)
     return found
 
 

@@ -6,7 +6,6 @@ import contextlib
 import json
 import re
 import subprocess
-import time
 import urllib.parse
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -14,8 +13,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from ottla.local.ports import free_ports
+from tests.support.paths import ROOT
+from tests.support.waiting import attempts
 
-RULES: Final = Path(__file__).parents[2] / "deploy" / "prometheus" / "alerts.yml"
+RULES: Final = ROOT / "deploy" / "prometheus" / "alerts.yml"
 SECONDS_MAX: Final = 60.0
 
 _FASTER: Final = (
@@ -47,19 +48,6 @@ def faster_rules() -> str:
         assert rules.count(real) == 1, f"the rules hold no {real!r}"
         rules = rules.replace(real, faster)
     return rules
-
-
-def wait(what: str, is_so: Callable[[], bool], shown: Callable[[], object] = lambda: "") -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while True:
-        try:
-            if is_so():
-                return
-        except OSError:
-            pass  # Prometheus starts
-        if time.monotonic() > deadline:
-            raise AssertionError(f"{what} {shown()}: not within {SECONDS_MAX} s")
-        time.sleep(0.2)
 
 
 class Prometheus:
@@ -99,7 +87,18 @@ class Prometheus:
             stdout=subprocess.DEVNULL,
             stderr=(self._folder / "log").open("wb"),
         )
+        try:
+            self._wait_serving()
+        except BaseException:
+            self.__exit__()
+            raise
         return self
+
+    def _wait_serving(self) -> None:
+        for _ in attempts((self._folder / "log").read_text):
+            with contextlib.suppress(OSError):
+                self.firing()
+                return
 
     def __exit__(self, *_: object) -> None:
         if self._process is not None:
@@ -110,7 +109,7 @@ class Prometheus:
         """The series of an instant query."""
         asked = urllib.parse.urlencode({"query": expression})
         url = f"http://127.0.0.1:{self._port}/api/v1/query?{asked}"
-        with urllib.request.urlopen(url, timeout=10) as answer:
+        with urllib.request.urlopen(url, timeout=SECONDS_MAX) as answer:
             data = json.load(answer)["data"]
         result = data["result"]
         return [{"value": result}] if data["resultType"] == "scalar" else list(result)
@@ -119,13 +118,18 @@ class Prometheus:
         found = self.query('ALERTS{alertstate="firing"}')
         return {series["metric"]["alertname"] for series in found}
 
+    def _wait_alerts(self, what: str, are_expected: Callable[[set[str]], bool]) -> None:
+        for _ in attempts(lambda: f"{what}; firing: {self.firing()}", pause_seconds=0.2):
+            if are_expected(self.firing()):
+                return
+
     def wait_firing(self, *names: str) -> None:
-        wait(f"{names} fire, not only", lambda: {*names} <= self.firing(), self.firing)
+        self._wait_alerts(f"{names} fire", {*names}.issubset)
         self.fired |= {*names}
 
     @contextlib.contextmanager
     def fires(self, *names: str) -> Iterator[None]:
         """The fault is made inside: these alerts are silent before it, and fire after it."""
-        wait(f"{names} are silent, not", lambda: not {*names} & self.firing(), self.firing)
+        self._wait_alerts(f"{names} are silent", {*names}.isdisjoint)
         yield
         self.wait_firing(*names)

@@ -5,8 +5,6 @@ from __future__ import annotations
 import contextlib
 import io
 import json
-import time
-from collections.abc import Callable
 from typing import Any
 from unittest.mock import ANY
 
@@ -24,15 +22,9 @@ from ottla.protocol.messages.streams_group_heartbeat_request import (
 )
 from ottla.protocol.messages.streams_group_heartbeat_response import StreamsGroupHeartbeatResponse
 from tests.support.command_line import Outcome
+from tests.support.waiting import wait_until
 
 SECONDS_MAX = 60.0
-
-
-def eventually(read: Callable[[], object], expected: object) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while (found := read()) != expected:
-        assert time.monotonic() < deadline, f"{found} is not {expected}"
-        time.sleep(0.1)
 
 
 def ottla(bootstrap: str, line: str, code: int = 0) -> Outcome:
@@ -53,7 +45,7 @@ class Queue:
         self.name = name
         with Admin(bootstrap) as admin:
             admin.create_topic(name, partitions, replicas)
-            eventually(lambda: name in [topic.name for topic in admin.list_topics()], True)
+            wait_until(lambda: name in [topic.name for topic in admin.list_topics()])
         self.ottla(f"group reset-offsets {name} --share --topic {name} --to-earliest --execute")
 
     def ottla(self, line: str, code: int = 0) -> Outcome:
@@ -88,7 +80,7 @@ def check_a_count_limit(bootstrap: str) -> None:
         queue.produce(5, partition)
     first = queue.consume(7)
     assert len(first) == 7
-    eventually(lambda: sum(queue.column("lag")), 8)
+    wait_until(lambda: sum(queue.column("lag")) == 8, lambda: queue.column("lag"))
     both = first + queue.consume(8)
     assert sorted((one["partition"], one["offset"], one["delivery_count"]) for one in both) == [
         (partition, offset, 1) for partition in range(3) for offset in range(5)
@@ -170,7 +162,9 @@ def check_a_streams_group(bootstrap: str) -> None:
             cluster.retry("joining", beat)
             return ottla(bootstrap, "group describe counter --json").json["members"][0]["tasks"]
 
-        eventually(tasks, {"active": ["0_0", "0_1"], "standby": [], "warmup": []})
+        wait_until(
+            lambda: tasks() == {"active": ["0_0", "0_1"], "standby": [], "warmup": []}, tasks
+        )
         shown = ottla(bootstrap, "group describe counter")
         assert "0_0 0_1" in shown.text
         assert [line.split() for line in shown.lines[-3:]] == [

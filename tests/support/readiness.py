@@ -2,26 +2,24 @@
 
 from __future__ import annotations
 
-import time
 import urllib.error
 import urllib.request
 
 from ottla.testing import Cluster
-
-SECONDS_MAX = 30
+from tests.support.waiting import SECONDS_MAX, attempts
 
 
 def wait_reported(cluster: Cluster, node_id: int, text: str, *, is_reported: bool = True) -> str:
     """Return the body of the response, whatever its status."""
-    deadline = time.monotonic() + SECONDS_MAX
+    bodies: list[str] = []
     address = f"http://{cluster.http_address(node_id)}/health/ready"
-    while True:
+    for _ in attempts(lambda: bodies[-1], pause_seconds=0.1):
         try:
             with urllib.request.urlopen(address, timeout=SECONDS_MAX) as response:
                 body: str = response.read().decode()
         except urllib.error.HTTPError as error:
             body = error.read().decode()
         if (text in body) == is_reported:
-            return body
-        assert time.monotonic() < deadline, body
-        time.sleep(0.1)
+            break
+        bodies.append(body)
+    return body

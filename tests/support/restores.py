@@ -9,9 +9,7 @@ import confluent_kafka as ck
 from ottla.client import Admin
 from ottla.core.backup import RestorePlan, RestoreRequest
 from ottla.testing import Cluster
-from tests.support.operating import until
-
-SECONDS_MAX = 60
+from tests.support.waiting import wait_until
 
 
 def restore(cluster: Cluster, **fields: object) -> RestorePlan:
@@ -19,7 +17,9 @@ def restore(cluster: Cluster, **fields: object) -> RestorePlan:
     with Admin(cluster.bootstrap, security=cluster.security) as admin:
         plan = admin.restore(RestoreRequest(**fields))  # type: ignore[arg-type]
         names = {topic.name for topic in plan.topics}
-        until(lambda: names <= {one.name for one in admin.restore_progress() if one.is_finished})
+        wait_until(
+            lambda: names <= {one.name for one in admin.restore_progress() if one.is_finished}
+        )
     return plan
 
 
@@ -50,7 +50,7 @@ def committed_records(cluster: Cluster, partitions: Iterable[tuple[str, int]]) -
         return not left
 
     try:
-        until(read_more, SECONDS_MAX)
+        wait_until(read_more)
     finally:
         consumer.close()
     return found

@@ -23,6 +23,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.group_cluster import GroupCluster, index_of
 from tests.support.in_loop import turns
 from tests.support.share_states import MemoryShareStates
+from tests.support.waiting import async_wait_until
 
 GROUP = "workers"
 T, U = bytes([1] * 16), bytes([2] * 16)
@@ -107,9 +108,8 @@ class ShareGroupCluster(GroupCluster):
     async def fail_over(self) -> None:
         self.log.change_epoch()
         self.tell(index_of(GROUP), is_leader=True)
-        async with asyncio.timeout(30):
-            while not self.groups.runtime.is_active(index_of(GROUP)):
-                await turns()
+        await async_wait_until(lambda: self.groups.runtime.is_active(index_of(GROUP)))
+        await turns()
 
     def advance(self, milliseconds: int) -> None:
         self.clock.advance(milliseconds)

@@ -11,7 +11,6 @@ import select
 import signal
 import subprocess
 import sys
-import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -20,6 +19,7 @@ from ottla.local.plan import plan_ports
 from ottla.local.ports import claim_ports
 from ottla.local.processes import process_started
 from tests.support.fork_server import FOLDER_VARIABLE
+from tests.support.waiting import attempts, wait_until
 
 INSTALLED = Path(sys.executable).parent
 BIN = Path(os.environ.get(FOLDER_VARIABLE, INSTALLED))
@@ -97,11 +97,7 @@ def heed_interrupts() -> None:
 
 def wait_gone(pids: list[int]) -> None:
     """Until none of the processes runs."""
-    never = select.poll()
-    deadline = time.monotonic() + SECONDS_MAX
-    while any(process_started(pid) for pid in pids):
-        assert time.monotonic() < deadline, f"still there: {pids}"
-        never.poll(20)
+    wait_until(lambda: not any(map(process_started, pids)), f"the end of the processes {pids}")
 
 
 class Terminal:
@@ -123,16 +119,14 @@ class Terminal:
         os.close(slave)
 
     def wait_for(self, text: str) -> None:
-        deadline = time.monotonic() + SECONDS_MAX
-        while text not in self.output:
-            assert time.monotonic() < deadline, self.output
+        for _ in attempts(lambda: f"{text!r} in {self.output}", pause_seconds=0):
+            if text in self.output:
+                return
             assert self._read(), self.output
 
     def rest(self) -> int:
         """Read on to the end; the exit code."""
-        deadline = time.monotonic() + SECONDS_MAX
-        while self._read():
-            assert time.monotonic() < deadline, self.output[-2000:]
+        wait_until(lambda: not self._read(), lambda: self.output[-2000:], pause_seconds=0)
         os.close(self._master)
         return self.process.wait(SECONDS_MAX)
 

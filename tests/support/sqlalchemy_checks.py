@@ -11,6 +11,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from ottla.app import App
 from ottla.app.sqlalchemy import Outbox
+from tests.support.waiting import async_wait_until
 
 folder, plain_topic, async_topic, _ = sys.argv[1:]
 small = create_engine(f"sqlite:///{folder}/sqlalchemy.db")
@@ -64,9 +65,8 @@ async def main():
     async with async_engine.begin() as connection:
         for number in range(3, 6):
             await async_outbox.send(connection, async_topic, number, key=7)
-    async with app, only_outbox, asyncio.timeout(60):
-        while any(len(found) < 6 for found in calls.values()):  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
+    async with app, only_outbox:
+        await async_wait_until(lambda: all(len(found) >= 6 for found in calls.values()))
     assert list(calls.values()) == [list(range(6))] * 2, calls
     await lasting.close()
     await async_engine.dispose()

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable
 from typing import Final
 
 import confluent_kafka
@@ -64,10 +62,3 @@ def local_bytes(cluster: Cluster, topic: str) -> int:
         return max(sum(file.stat().st_size for file in one.glob("*.log")) for one in folders)
     except FileNotFoundError:  # retention has just removed it
         return local_bytes(cluster, topic)
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.1)

@@ -5,8 +5,7 @@ from __future__ import annotations
 import html
 import json
 import re
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import httpx2
 
@@ -71,14 +70,6 @@ def token_of(page: httpx2.Response) -> str:
 def log_in(http: httpx2.Client, user: str, password: str) -> httpx2.Response:
     form = {"token": token_of(http.get("/console/login")), "user": user, "password": password}
     return http.post("/console/login", data=form)
-
-
-def eventually(is_done: Callable[[], object]):
-    deadline = time.monotonic() + SECONDS_MAX
-    while not (found := is_done()):
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-    return found
 
 
 def check_no_errors(cluster: Cluster) -> None:

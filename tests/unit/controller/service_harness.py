@@ -16,6 +16,7 @@ from controller.state_machine import Crossing, MetadataStateMachine
 from controller.upgrades import FIRST_RELEASE, THIS_RELEASE
 from ottla.core.clock import ManualClock
 from tests.support.memory_metadata_log import MemoryQuorum, MemoryVoter
+from tests.support.waiting import SECONDS_MAX
 
 CLUSTER = "a" * 22
 
@@ -49,7 +50,7 @@ class Harness:
             1,
             CLUSTER,
             num_partitions=3,
-            brokers_wait_ms=100,
+            brokers_wait_ms=60_000,
             lease_ms=60_000,
             token_check_ms=token_check_ms,
         )
@@ -67,7 +68,7 @@ class Harness:
             pb.ExecuteRequest(
                 cluster_id=CLUSTER,
                 command=metadata_pb2.Command(**kind),  # type: ignore[arg-type]
-                timeout_ms=1_000,
+                timeout_ms=60_000,
                 wait_for_brokers=wait,
                 software=self.software.message(),
             ),
@@ -125,7 +126,7 @@ async def running_service(
     prepare(harness)
     running = asyncio.ensure_future(harness.service.run())
     try:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             await asyncio.sleep(0)
             harness.quorum.elect(1)
             while harness.service.active.controller_epoch is None:

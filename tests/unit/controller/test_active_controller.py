@@ -12,11 +12,12 @@ from controller.rules import rules_of
 from controller.state_machine import Event
 from ottla.core.errors import ConfigError, ErrorCode
 from tests.support.controllers import CLUSTER, ControllerHarness, running_controller
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 
 def run(test: Coroutine[object, object, None]) -> None:
     async def bounded() -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(SECONDS_MAX):
             await test
 
     asyncio.run(bounded())
@@ -44,12 +45,12 @@ def test_it_acts_on_no_image_from_before_its_activation(monkeypatch: pytest.Monk
         monkeypatch.setattr(MetadataImage, "receive", lambda image, event: held.append(event))
         async with running_controller(monkeypatch, elect=False) as harness:
             harness.quorum.elect(1)
-            await harness.until(lambda: bool(held))
+            await async_wait_until(lambda: bool(held))
             await harness.settle()
             assert harness.active.controller_epoch is None
             for event in held:
                 receive(harness.image, event)
-            await harness.until(lambda: harness.active.controller_epoch == 1)
+            await async_wait_until(lambda: harness.active.controller_epoch == 1)
 
     run(test())
 
@@ -60,7 +61,7 @@ def test_a_failed_activation_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> 
             harness.quorum.lose_before = 1
             harness.quorum.lose_answers = 1
             harness.quorum.elect(1)
-            await harness.until(lambda: harness.active.controller_epoch == 1)
+            await async_wait_until(lambda: harness.active.controller_epoch == 1)
 
     run(test())
 
@@ -82,7 +83,7 @@ def test_losing_the_leadership_deactivates_the_controller_at_once(
             await harness.settle()
             assert not harness.fenced(5)
             harness.quorum.elect(1)
-            await harness.until(lambda: harness.active.controller_epoch == 3)
+            await async_wait_until(lambda: harness.active.controller_epoch == 3)
 
     run(test())
 
@@ -136,7 +137,7 @@ def test_a_reset_stream_of_a_dead_broker_fences_at_once(monkeypatch: pytest.Monk
             harness.dead.add(5)
             harness.sessions.remove(session)
             harness.active.session_lost(session)
-            await harness.until(lambda: harness.fenced(5))
+            await async_wait_until(lambda: harness.fenced(5))
             assert harness.dialed == [5]
 
     run(test())
@@ -195,14 +196,14 @@ def test_a_new_controller_dials_every_live_broker_and_restarts_the_leases(
             harness.dead.add(5)
             harness.clock.advance(120)
             harness.quorum.elect(1)
-            await harness.until(lambda: harness.fenced(5))
+            await async_wait_until(lambda: harness.fenced(5))
             assert sorted(harness.dialed) == [5, 6]
             for _ in range(3):
                 await pass_time(harness, 150)
                 await harness.settle()
             assert not harness.fenced(6)
             await pass_time(harness, 150)
-            await harness.until(lambda: harness.fenced(6))
+            await async_wait_until(lambda: harness.fenced(6))
 
     run(test())
 
@@ -216,7 +217,7 @@ def test_leases_of_an_earlier_epoch_are_forgotten(monkeypatch: pytest.MonkeyPatc
             await harness.propose(
                 fence_broker=pb.FenceBroker(broker_id=5, broker_epoch=session.broker_epoch)
             )
-            await harness.until(lambda: harness.active.controller_epoch == 3)
+            await async_wait_until(lambda: harness.active.controller_epoch == 3)
             commands = len(harness.quorum.commands)
             for _ in range(5):
                 await pass_time(harness, 150)
@@ -242,7 +243,7 @@ def test_a_broker_is_unfenced_when_it_is_ready_and_has_caught_up(
             assert harness.fenced(5)
             session.ready = True
             harness.active.session_heard(session)
-            await harness.until(lambda: not harness.fenced(5))
+            await async_wait_until(lambda: not harness.fenced(5))
 
     run(test())
 
@@ -261,7 +262,7 @@ def test_a_fenced_broker_must_have_applied_its_fencing(monkeypatch: pytest.Monke
             assert harness.fenced(5)
             session.applied_offset = harness.image.offset
             harness.active.session_heard(session)
-            await harness.until(lambda: not harness.fenced(5))
+            await async_wait_until(lambda: not harness.fenced(5))
 
     run(test())
 
@@ -306,7 +307,7 @@ def test_preferred_leaders_are_restored(monkeypatch: pytest.MonkeyPatch) -> None
             )
             await harness.register(5)
             five = harness.session(5)
-            await harness.until(lambda: not harness.fenced(5))
+            await async_wait_until(lambda: not harness.fenced(5))
             partition = harness.image.state.topics[b"t" * 16].partitions[0]
             assert partition.leader_id == 6
             await harness.propose(
@@ -326,7 +327,7 @@ def test_preferred_leaders_are_restored(monkeypatch: pytest.MonkeyPatch) -> None
                     ],
                 )
             )
-            await harness.until(
+            await async_wait_until(
                 lambda: harness.image.state.topics[b"t" * 16].partitions[0].leader_id == 5
             )
 
@@ -343,7 +344,7 @@ def test_a_new_cluster_begins_at_the_latest_level_that_its_voters_support(
         async with running_controller(monkeypatch, elect=False) as harness:
             harness.active._voter_levels = lambda: levels
             harness.quorum.elect(1)
-            await harness.until(lambda: harness.active.controller_epoch == 1)
+            await async_wait_until(lambda: harness.active.controller_epoch == 1)
             assert rules_of(harness.image.state) == level
 
     run(test())
@@ -359,7 +360,7 @@ def test_nothing_raises_the_level_of_a_cluster_by_itself(monkeypatch: pytest.Mon
             harness.quorum.append(command.SerializeToString())
             for epoch in (2, 4):
                 harness.quorum.elect(1)
-                await harness.until(lambda epoch=epoch: harness.active.controller_epoch == epoch)
+                await async_wait_until(lambda epoch=epoch: harness.active.controller_epoch == epoch)
                 await harness.settle()
                 harness.quorum.elect(2)
             assert harness.image.state.features == {}
@@ -391,7 +392,7 @@ def test_no_cluster_begins_without_its_first_user(monkeypatch: pytest.MonkeyPatc
             await harness.settle()
             assert not harness.image.state.cluster_id
             levels[2] = 26  # the controller was updated
-            await harness.until(lambda: harness.active.controller_epoch == 1)
+            await async_wait_until(lambda: harness.active.controller_epoch == 1)
             assert harness.image.state.scram_credentials
 
     run(test())
@@ -442,7 +443,7 @@ def test_a_new_controller_fences_its_predecessor_early_if_that_is_silent(
             harness.image.state.controller_id = 5
             harness.silent = {5, 6} if is_silent else {6}
             harness.quorum.elect(1)
-            await harness.until(lambda: harness.active.controller_epoch == 3)
+            await async_wait_until(lambda: harness.active.controller_epoch == 3)
             await pass_time(harness, 1_000)
             assert [harness.fenced(5), harness.fenced(6)] == [is_silent, False]
 

@@ -1,10 +1,13 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from ottla.core.errors import ErrorCode
+from tests.support.in_loop import turns
+from tests.support.waiting import async_wait_until
 from tests.unit.controller.service_harness import (
     new_topic,
     run,
@@ -53,6 +56,7 @@ def test_an_answer_waits_for_the_brokers_that_live() -> None:
             answer = await asked
             assert answer.offset == change.offset
             # A broker that does not answer holds nobody up for long.
+            harness.service._settings = replace(harness.service._settings, brokers_wait_ms=1)
             late = await harness.execute(wait=True, create_topics=new_topic("u"))
             assert late.error_code == 0
             assert late.offset > answer.offset
@@ -130,7 +134,8 @@ def test_the_end_of_a_stream_has_the_broker_dialed() -> None:
             context = await harness.live_broker(5)
             context.up.put_nowait(None)
             await harness.sessions[0]
-            await asyncio.sleep(0.01)
+            await async_wait_until(lambda: harness.dialed)
+            await turns()
             assert harness.dialed == 1
             assert harness.service.sessions.get(5) is None
             again = await harness.live_broker(6)

@@ -9,6 +9,7 @@ from controller import state_machine
 from controller.generated import metadata_pb2 as pb
 from controller.state_machine import Applied, Crossing, Event, MetadataStateMachine, Restored
 from ottla.core.errors import DecodeError, ErrorCode
+from tests.support.waiting import async_wait_until
 
 TAKE_OFFICE = pb.Command(
     controller_epoch=1, take_office=pb.TakeOffice(controller_id=1, cluster_id="c")
@@ -87,9 +88,7 @@ def test_events_cross_in_order_and_wait_for_the_receiver() -> None:
         assert received == [Applied(1000, ())]
         thread = threading.Thread(target=send)
         thread.start()
-        async with asyncio.timeout(5):
-            while len(received) < 201:  # noqa: ASYNC110 - another thread brings them
-                await asyncio.sleep(0.001)
+        await async_wait_until(lambda: len(received) >= 201)
         thread.join()
         assert received[1:] == events
 

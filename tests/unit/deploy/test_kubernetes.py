@@ -6,8 +6,7 @@ import os
 import re
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
@@ -20,6 +19,7 @@ from broker.http.readiness import Readiness, health_routes
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 KUBERNETES = Path(__file__).parents[3] / "deploy" / "kubernetes"
 BASE = KUBERNETES / "base"
@@ -115,14 +115,7 @@ def running_sidecar(number: int, pod: Path) -> Iterator[None]:
         yield
     finally:
         process.terminate()
-        assert process.wait(10) == 0
-
-
-def wait_until(is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 30
-    while not is_so():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
+        assert process.wait(SECONDS_MAX) == 0
 
 
 @pytest.mark.process

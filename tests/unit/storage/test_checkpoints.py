@@ -6,6 +6,7 @@ import pytest
 
 from ottla.core.errors import DecodeError
 from storage.checkpoints import Checkpoints, LogCheckpoint, LogKey, MemoryStore
+from tests.support.waiting import SECONDS_MAX
 
 KEY = LogKey(b"d" * 16, b"t" * 16, 3)
 OTHER = LogKey(b"d" * 16, b"t" * 16, 4)
@@ -126,7 +127,7 @@ def test_reading_and_noting_while_a_commit_is_under_way() -> None:
     class SlowStore(MemoryStore):
         def write(self, changes: object) -> None:
             inside.set()
-            assert go_on.wait(10)
+            assert go_on.wait(SECONDS_MAX)
             super().write(changes)  # type: ignore[arg-type]
 
     store = SlowStore()
@@ -135,7 +136,7 @@ def test_reading_and_noting_while_a_commit_is_under_way() -> None:
     checkpoints.note_snapshot(KEY, 5, b"five")
     thread = threading.Thread(target=checkpoints.commit)
     thread.start()
-    assert inside.wait(10)
+    assert inside.wait(SECONDS_MAX)
     assert checkpoints.high_watermark(KEY) == 1
     assert checkpoints.snapshot_offsets(KEY) == [5]
     checkpoints.note_high_watermark(KEY, 2)

@@ -8,6 +8,7 @@ from storage.segment import Segment
 from storage.vfs import OpenMode
 from tests.support.disk import Disk, fill
 from tests.support.memory_vfs import MemoryVfs
+from tests.support.waiting import SECONDS_MAX
 
 KEY = LogKey(b"d" * 16, b"t" * 16, 0)
 
@@ -78,13 +79,13 @@ def test_a_truncation_during_a_flush_keeps_the_points_down() -> None:
     class SlowSegment(Segment):
         def flush(self, *, closing: bool = False) -> bool:
             inside.set()
-            assert go_on.wait(10)
+            assert go_on.wait(SECONDS_MAX)
             return super().flush(closing=closing)
 
     log.listed.append(SlowSegment.create(vfs, "/d/t-0", 9, created_ms=0))
     thread = threading.Thread(target=lambda: durability.flush(log, everything=True))
     thread.start()
-    assert inside.wait(10)
+    assert inside.wait(SECONDS_MAX)
     durability.lower(3)
     go_on.set()
     thread.join()

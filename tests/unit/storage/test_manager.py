@@ -21,6 +21,7 @@ from storage.manager import LogManager, StopState
 from storage.vfs import OpenMode, OsVfs
 from tests.support.disk import FOLDER, SMALL, TOPIC_ID, Disk, fill
 from tests.support.memory_vfs import MemoryFile, MemoryVfs
+from tests.support.waiting import SECONDS_MAX
 
 OTHER_ID = bytes(range(1, 17))
 
@@ -599,7 +600,7 @@ async def run_until_flushed(manager: LogManager, monkeypatch: pytest.MonkeyPatch
         done.set()
 
     monkeypatch.setattr(manager.housekeeping, "_look_after", one_round)
-    async with asyncio.timeout(20), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(SECONDS_MAX), asyncio.TaskGroup() as group:
         task = group.create_task(manager.housekeeping.run())
         await done.wait()
         task.cancel()

@@ -20,6 +20,7 @@ from storage.manager import LogManager
 from storage.vfs import OpenMode, OsVfs
 from tests.support.disk import SMALL, TOPIC_ID, append, batch, fill
 from tests.support.memory_vfs import MemoryVfs
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 CHANGES = {"write", "truncate", "rename", "unlink", "rmtree", "fsync", "fsync_dir", "mkdirs"}
 
@@ -38,7 +39,7 @@ class Hanging(MemoryVfs):
         if operation in CHANGES:
             assert threading.get_ident() != self.loop_thread, (operation, path)
             if path.startswith(self.hanging):
-                assert self.thawed.wait(30)
+                assert self.thawed.wait(SECONDS_MAX)
         return super().guard(operation, path)
 
 
@@ -57,10 +58,10 @@ async def two_directories(config: LogConfig = SMALL, clock=None):
     logs = [manager.open_log("t", index, TOPIC_ID, config) for index in (0, 1)]
     assert [log.directory.path for log in logs] == ["/a", "/b"]
     vfs.loop_thread = threading.get_ident()
-    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(SECONDS_MAX), asyncio.TaskGroup() as group:
         tasks = [group.create_task(manager.run_writers())]
         tasks.append(group.create_task(manager.housekeeping.run()))
-        await until(lambda: logs[1].directory.writer.is_running)
+        await async_wait_until(lambda: logs[1].directory.writer.is_running)
         try:
             yield vfs, manager, *logs
         finally:
@@ -69,30 +70,27 @@ async def two_directories(config: LogConfig = SMALL, clock=None):
                 task.cancel()
 
 
-async def until(is_done) -> None:
-    while not is_done():  # noqa: ASYNC110
-        await asyncio.sleep(0.001)
-
-
 def test_a_disk_that_hangs_holds_up_nothing_on_the_other(monkeypatch) -> None:
     async def story() -> None:
         async with two_directories() as (vfs, manager, frozen, healthy):
             vfs.thawed.clear()
             fill(frozen, 12)
             fill(healthy, 12)
-            await until(lambda: healthy.recovery_point == 10)
+            await async_wait_until(lambda: healthy.recovery_point == 10)
             assert (frozen.written_end_offset, healthy.written_end_offset) == (0, 12)
             healthy.truncate_to(3)
-            await until(lambda: not len(healthy.writes))
+            await async_wait_until(lambda: not len(healthy.writes))
             manager.delete_log(TOPIC_ID, 1)
-            await until(lambda: not [name for name in vfs.listdir("/b") if name[0] == "t"])
+            await async_wait_until(
+                lambda: not [name for name in vfs.listdir("/b") if name[0] == "t"]
+            )
             await manager.find_hanging()
             new = await asyncio.to_thread(manager.open_log, "u", 0, bytes(16 * [1]), SMALL)
             newer = await asyncio.to_thread(manager.open_log, "u", 1, bytes(16 * [1]), SMALL)
             assert new.directory is newer.directory is healthy.directory
             vfs.thawed.set()
-            await until(lambda: frozen.recovery_point == 10)
-            await until(lambda: frozen.directory.writer.unwritten_bytes == 0)
+            await async_wait_until(lambda: frozen.recovery_point == 10)
+            await async_wait_until(lambda: frozen.directory.writer.unwritten_bytes == 0)
 
     monkeypatch.setattr("storage.housekeeping.INTERVAL_MS", 5)
     monkeypatch.setattr("storage.manager.HANGING_MS", (200, 20_000))
@@ -131,8 +129,8 @@ def test_no_log_is_opened_on_a_disk_that_has_just_begun_to_hang(monkeypatch) -> 
             with pytest.raises(DiskFull, match="does not finish its writes"):
                 await asyncio.to_thread(manager.open_log, "t", 2, TOPIC_ID, SMALL)
             vfs.thawed.set()
-            await until(lambda: not frozen.directory.writer.stalled_ms)
-            monkeypatch.undo()
+            await async_wait_until(lambda: not frozen.directory.writer.stalled_ms)
+            monkeypatch.setattr("storage.manager.HANGING_MS", (60_000,))
             await manager.find_hanging()
             assert await asyncio.to_thread(manager.open_log, "t", 2, TOPIC_ID, SMALL)
 
@@ -144,7 +142,7 @@ def test_an_idle_disk_that_hangs_is_noticed(monkeypatch) -> None:
     async def story() -> None:
         async with two_directories() as (vfs, _, frozen, _healthy):
             vfs.thawed.clear()
-            await until(lambda: frozen.directory.writer.stalled_ms > 100)
+            await async_wait_until(lambda: frozen.directory.writer.stalled_ms > 100)
 
     monkeypatch.setattr(writer, "TICK_MS", 5)
     asyncio.run(story())
@@ -157,7 +155,7 @@ def test_write_back_begins_long_before_a_segment_is_sealed(monkeypatch) -> None:
         async with two_directories(LogConfig()) as (_, _, log, _healthy):
             for size, count in ((1000, 1), (2000, 3)):
                 append(log, batch(size=size))
-                await until(lambda count=count: len(ranges) == count)
+                await async_wait_until(lambda count=count: len(ranges) == count)
             assert ranges == [(0, 1000), (1000, 1000), (2000, 1000)]
 
     monkeypatch.setattr(write_queue, "WRITE_BACK_BYTES", 1_000)
@@ -180,7 +178,7 @@ def test_write_back_leaves_a_limited_part_of_a_burst_until_it_ends(monkeypatch, 
     clock = ManualClock()
 
     async def settled(count: int) -> None:
-        await until(lambda: len(written_back) >= count)
+        await async_wait_until(lambda: len(written_back) >= count)
         await asyncio.sleep(0.05)
         assert [position for _, position in written_back] == [*range(0, count * 100_000, 100_000)]
 
@@ -193,7 +191,7 @@ def test_write_back_leaves_a_limited_part_of_a_burst_until_it_ends(monkeypatch, 
             await asyncio.sleep(0.01)
             append(log, batch(size=300_000))
             vfs.thawed.set()
-            await until(lambda: log.written_end_offset == 3)
+            await async_wait_until(lambda: log.written_end_offset == 3)
             await settled(3)
             append(log, batch(size=400_000))
             await settled(13 - 8)
@@ -218,7 +216,7 @@ def test_files_take_turns_at_write_back(written_back) -> None:
             second = await asyncio.to_thread(manager.open_log, "t", 2, TOPIC_ID, LogConfig())
             for log in (first, second):
                 append(log, batch(size=300_000))
-            await until(lambda: len(written_back) == 6)
+            await async_wait_until(lambda: len(written_back) == 6)
             assert written_back == sorted(written_back, key=lambda call: call[1])
 
     asyncio.run(story())
@@ -252,7 +250,7 @@ def test_a_sync_reports_the_error_that_a_write_back_has_consumed(monkeypatch, tm
 
     monkeypatch.setattr(write_queue, "write_back", fail_late)
     threading.Thread(target=file.write_back).start()
-    assert began.wait(30)
+    assert began.wait(SECONDS_MAX)
     with pytest.raises(OSError, match="lost"):
         file.fsync()
 
@@ -262,11 +260,11 @@ def test_each_job_of_a_thread_is_reported_once_whether_it_is_quick_or_waits() ->
         worker, done, release = writer.WorkerThread(writer.SMALL), [], threading.Event()
         for number in range(200):
             worker.start(int, lambda number=number: done.append(number))
-            await until(lambda number=number: len(done) > number)
-        worker.start(lambda: release.wait(30), lambda: done.append(200))
+            await async_wait_until(lambda number=number: len(done) > number)
+        worker.start(lambda: release.wait(SECONDS_MAX), lambda: done.append(200))
         assert len(done) == 200
         release.set()
-        await until(lambda: len(done) > 200)
+        await async_wait_until(lambda: len(done) > 200)
         worker.close()
         assert done == [*range(201)]
 
@@ -282,7 +280,7 @@ def test_a_small_batch_is_written_while_a_large_one_is() -> None:
             vfs.thawed.clear()
             append(large, batch(size=300_000))
             append(small, batch())
-            await until(lambda: small.written_end_offset == 1)
+            await async_wait_until(lambda: small.written_end_offset == 1)
             assert large.written_end_offset == 0
 
     asyncio.run(story())

@@ -12,6 +12,7 @@ from controller.quorum.raft_log import RaftMetadataLog
 from ottla.core.addresses import Address
 from tests.support.memory_vfs import MemoryVfs
 from tests.support.raft_simulation import History
+from tests.support.waiting import SECONDS_MAX
 
 
 class Node:
@@ -42,6 +43,6 @@ class Node:
 
     async def ready(self) -> RaftMetadataLog:
         self.log.start()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(SECONDS_MAX):
             await self.leads.wait()
         return self.log

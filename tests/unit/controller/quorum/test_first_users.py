@@ -20,6 +20,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.scram import ScramCredential, ScramMechanism, salted_password
 from storage.vfs import OpenMode, read_file
 from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.waiting import SECONDS_MAX
 
 FILE = "/q/first.users"
 
@@ -111,7 +112,7 @@ def test_the_file_is_removed_once_the_cluster_exists(
         credential = ScramCredential(b"salt", b"stored", b"server", 4096)
         user = ScramCredentialChanged("admin", ScramMechanism.SCRAM_SHA_256, credential)
         image.receive(Applied(1, (ClusterCreated("c"), *([user] if created_with_user else []))))
-        await asyncio.wait_for(removal, 10)
+        await asyncio.wait_for(removal, SECONDS_MAX)
         assert not vfs.exists(FILE)
 
     asyncio.run(test())

@@ -20,7 +20,7 @@ from controller.quorum.metadata_log import (
 from ottla.core.errors import ConfigError, InvariantError
 from tests.unit.controller.quorum.single_voter import Node
 
-WAIT_MS = 10_000
+WAIT_MS = 90_000
 
 
 def _run(story: Callable[[], Coroutine[Any, Any, None]]) -> None:

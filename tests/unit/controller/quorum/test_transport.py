@@ -14,6 +14,7 @@ from controller.quorum.timings import Timings
 from controller.quorum.transport import Transport
 from ottla.core.addresses import Address
 from ottla.local.ports import free_ports
+from tests.support.waiting import SECONDS_MAX
 
 IDENTITY = Identity("cluster", 1, b"a" * 16, 1)
 
@@ -96,10 +97,10 @@ def test_who_is_called_calls_back_at_once(monkeypatch: pytest.MonkeyPatch) -> No
         undo.callback(two.stop)
         undo.callback(one.stop)
         one.update({2: [voters[2]]})
-        assert failed.wait(20)  # nobody answers, and the next attempt is in ten minutes
+        assert failed.wait(SECONDS_MAX)  # nobody answers, and the next attempt is in ten minutes
         two.update({1: [voters[1]]})
-        assert second.open.wait(20)
-        assert first.open.wait(20)
+        assert second.open.wait(SECONDS_MAX)
+        assert first.open.wait(SECONDS_MAX)
 
 
 def test_a_voter_that_is_removed_and_added_again_is_reached_at_once() -> None:
@@ -113,11 +114,11 @@ def test_a_voter_that_is_removed_and_added_again_is_reached_at_once() -> None:
         undo.callback(one.stop)
         two.update({3: [Address("127.0.0.1", ports[2])]})  # it listens, and does not call the first
         one.update({2: [voters[2]]})
-        assert first.open.wait(20)
+        assert first.open.wait(SECONDS_MAX)
         one.update({})
         first.open.clear()
         one.update({2: [voters[2]]})
-        assert first.open.wait(20)  # the next attempt is in ten minutes
+        assert first.open.wait(SECONDS_MAX)  # the next attempt is in ten minutes
 
 
 def test_a_call_that_does_not_end_holds_no_stop(
@@ -135,7 +136,7 @@ def test_a_call_that_does_not_end_holds_no_stop(
     ports = free_ports(2)
     transport = Transport(IDENTITY, Address("127.0.0.1", ports[0]), Nobody(), timings=Timings())
     transport.update({2: [Address("127.0.0.1", ports[1])]})
-    assert dialing.wait(30)
+    assert dialing.wait(SECONDS_MAX)
     stopping = threading.Thread(target=transport.stop)
     stopping.start()
     stopping.join(30)

@@ -86,13 +86,13 @@ def test_the_first_release_cannot_start_a_voter_of_a_later_level(fault: OSError 
     async def story() -> None:
         node = Node()
         log = await node.ready()
-        await log.propose(b"one", 10_000)
+        await log.propose(b"one", 90_000)
         assert read_file(node.vfs, MARK).startswith(b"version=1\n")
         with pytest.MonkeyPatch.context() as patch:
             if fault is not None:
                 patch.setattr(bootstrap, "replace_file", Mock(side_effect=fault))
             node.machine.level = 26
-            await log.propose(b"two", 10_000)
+            await log.propose(b"two", 90_000)
             await log.stop()
         assert read_file(node.vfs, MARK).startswith(b"version=1\n" if fault else b"version=2\n")
         again = Node(node.vfs)

@@ -6,6 +6,7 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException
 
 from ottla.app.engine import batch_producer
+from tests.support.waiting import SECONDS_MAX
 
 
 class RefusingProducer:
@@ -56,6 +57,6 @@ def test_closing_after_a_refused_commit_frees_the_producer_without_the_collector
         with pytest.raises(KafkaException):
             one.commit([], None)
         one.close()
-        assert freed.wait(10)
+        assert freed.wait(SECONDS_MAX)
     finally:
         gc.enable()

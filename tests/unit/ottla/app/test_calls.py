@@ -16,6 +16,7 @@ from ottla.app.errors import CallTimeoutError, SendError
 from ottla.app.staging import current_stage
 from ottla.core.errors import ConfigError
 from tests.support.app_calls import Calls, answers, called, message
+from tests.support.waiting import async_wait_until
 
 tenant = ContextVar("tenant", default="nobody")
 
@@ -145,7 +146,7 @@ def test_a_late_call_is_cancelled_and_its_clean_up_sees_the_error(monkeypatch):
 
 
 def test_a_late_thread_blocks_only_its_key_and_cleans_up_when_it_returns(monkeypatch):
-    release, log = threading.Event(), []
+    began, release, log = threading.Event(), threading.Event(), []
 
     def session():
         try:
@@ -156,16 +157,26 @@ def test_a_late_thread_blocks_only_its_key_and_cleans_up_when_it_returns(monkeyp
 
     def bill(value: str):
         if value == "slow":
+            began.set()
             release.wait(60)
         log.append(value)
 
+    async def expired(work):
+        """Advance the loop's clock until the call has exceeded its timeout."""
+        loop, task = asyncio.get_running_loop(), asyncio.ensure_future(work)
+        await async_wait_until(began.is_set)
+        while not task.done():
+            monkeypatch.setattr(loop, "time", lambda before=loop.time: before() + 60)
+            await asyncio.sleep(0.001)
+        return task.result()
+
     async def run():
-        calls = Calls(app_of(bill, timeout=0.5, dependencies=[Depends(session)]))
-        assert "exceeded" in str((await calls.work(message("slow", b"k"))).error)
+        calls = Calls(app_of(bill, timeout=60, dependencies=[Depends(session)]))
+        assert "exceeded" in str((await expired(calls.work(message("slow", b"k")))).error)
         assert (await calls.work(message("other", b"l"))).error is None
         monkeypatch.setattr(call_threads, "ABANDONED_MAX", 1)
-        same, any_other = await asyncio.gather(
-            calls.work(message("early", b"k")), calls.work(message("early", b"l"))
+        same, any_other = await expired(
+            asyncio.gather(calls.work(message("early", b"k")), calls.work(message("early", b"l")))
         )
         assert "for this key" in str(same.error)
         assert "their threads still run" in str(any_other.error)

@@ -2,7 +2,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from ottla.local.processes import (
     lock_holder,
     process_started,
 )
+from tests.support.waiting import wait_until
 
 HOLD = "import fcntl, sys; f = open(sys.argv[1]); fcntl.flock(f, fcntl.LOCK_EX); print(); input()"
 
@@ -63,10 +63,7 @@ def test_a_process_runs_until_its_last_thread_has_ended() -> None:
         try:
             process = NodeProcess(1, ProcessIdentity(child.pid, process_started(child.pid)))
             child.stdin.write(b"\n")
-            deadline = time.monotonic() + 60
-            while ") Z " not in Path(f"/proc/{child.pid}/stat").read_text():
-                assert time.monotonic() < deadline
-                time.sleep(0.01)
+            wait_until(lambda: ") Z " in Path(f"/proc/{child.pid}/stat").read_text())
             assert process.is_alive()
         finally:
             child.kill()

@@ -30,6 +30,7 @@ from ottla.app.codecs import (
 from ottla.app.codecs.avro_schema import derive_schema
 from ottla.core.errors import ConfigError
 from tests.support.schema_registry import local_registry
+from tests.support.waiting import attempts
 
 
 class Size(enum.Enum):
@@ -91,13 +92,13 @@ def server(monkeypatch):
 
 
 def settled(function, *arguments):
-    deadline = time.monotonic() + 30
-    while time.monotonic() < deadline:
+    for _ in attempts("the schema", pause_seconds=0):
         try:
-            return function(*arguments)
+            result = function(*arguments)
+            break
         except SchemaPending as pending:
             pending.wait_sync()
-    raise TimeoutError
+    return result
 
 
 @pytest.mark.parametrize(
