@@ -6,18 +6,16 @@ those), and then asks every broker for all of it.
 
 from __future__ import annotations
 
-import time
-
 from ottla.client import Admin, Producer
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.client.model import OffsetSpec
 from ottla.client.quotas import CLIENT_ID, QuotaEntity
 from ottla.testing import Cluster
+from tests.support.waiting import wait_until
 
 TOPIC = "administered"
 PLACE = (TOPIC, 0)
 CLIENT = QuotaEntity({CLIENT_ID: "nobody"})
-KNOWN_SECONDS_MAX = 20.0
 RECORDS = 4
 SETTINGS = {
     ConfigResource(ResourceKind.TOPIC, TOPIC): "retention.ms",
@@ -62,10 +60,10 @@ class AdminChanges:
             self._wait_known(node, wanted)
 
     def _wait_known(self, node: int, wanted: dict[str, object]) -> None:
-        deadline = time.monotonic() + KNOWN_SECONDS_MAX
-        while (found := self._known(node)) != wanted:
-            assert time.monotonic() < deadline, f"node {node} says {found}, not {wanted}"
-            time.sleep(0.1)
+        wait_until(
+            lambda: self._known(node) == wanted,
+            lambda: f"node {node} to report {wanted}, not {self._known(node)}",
+        )
 
     def _known(self, node: int) -> dict[str, object]:
         with Admin(self._cluster.address(node)) as admin:

@@ -13,11 +13,11 @@ from __future__ import annotations
 
 import contextlib
 import random
-import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from controller.rules import LEVEL_MAX
 from ottla.client.admin import Admin
 from tests.chaos.availability import Injury
 from tests.chaos.campaign import MEMBERS, Campaign, Failure
@@ -33,10 +33,11 @@ from tests.chaos.exactly_once.campaign import (
 from tests.chaos.exactly_once.checker import judge
 from tests.chaos.group import Group
 from tests.chaos.report import Result
+from tests.support.waiting import attempts
 from tests.upgrade.admin_changes import AdminChanges
 from tests.upgrade.decisions import differences, logged
 from tests.upgrade.mixed_cluster import NODES, MixedCluster
-from tests.upgrade.releases import PRESENT
+from tests.upgrade.releases import LEVELS, PRESENT
 
 CONSUMER_GROUP = "consumer-group"
 REFUSED = (
@@ -121,10 +122,10 @@ class Upgrade(Campaign):
 
     def _finalize(self) -> None:
         """No way leads back from here."""
-        if not can_finalize():
-            self._say("  this version has no 'ottla upgrade'")
-            return
         self._nodes.finalize()
+        if LEVELS[self._older.parents[1].name] == LEVEL_MAX:
+            self._say("  both versions have the same level")
+            return
         node = self._dice.choice(self._nodes.node_ids)
         with self._injury("refused with the old version", node):
             said = self._nodes.refusal(node, self._older)
@@ -177,13 +178,12 @@ class Upgrade(Campaign):
 
     def _judge_transactions(self, result: Result) -> None:
         assert self._applications is not None
-        deadline = time.monotonic() + SETTLED_SECONDS_MAX * self._slack()
+        seconds_max = SETTLED_SECONDS_MAX * self._slack()
         with Admin(self._cluster.bootstrap) as admin:
-            while not is_settled(admin):
-                if time.monotonic() > deadline:
-                    raise Failure("the applications do not come to the end of their input")
+            for _ in attempts("the applications to finish their input", seconds_max=seconds_max):
+                if is_settled(admin):
+                    break
                 self._applications.tend()
-                time.sleep(0.1)
         verdict = judge(self._input.acknowledged, read_output(self._cluster.bootstrap))
         self._say(f"  {len(self._input.acknowledged):,} records in transactions: {verdict}")
         if not verdict.is_good:
@@ -194,9 +194,3 @@ class Upgrade(Campaign):
     def _finish_readers(self) -> None:
         super()._finish_readers()
         self._modern.finish()
-
-
-def can_finalize() -> bool:
-    """Whether this version has `ottla upgrade`."""
-    command = [PRESENT, "upgrade", "--help"]
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0

@@ -12,15 +12,13 @@ from pathlib import Path
 
 from ottla.core.errors import OttlaError
 from ottla.local.cluster import LocalCluster
-from ottla.local.plan import SettingValue, plan_ports
-from ottla.local.ports import claim_ports
+from ottla.local.plan import SettingValue
 from ottla.testing import Cluster
+from tests.support.shell import first_port
 from tests.upgrade.releases import PRESENT
 
 NODES = 3
 COMMAND_SECONDS_MAX = 180.0
-# The highest port of a node lies 20,000 above, and has to stay below the ports of clients.
-FIRST_PORTS = range(9_092, 12_000, 10)
 
 
 class MixedCluster(Cluster):
@@ -71,13 +69,8 @@ class MixedCluster(Cluster):
                 self.start(node_id)
 
     def _start(self) -> None:
-        port = next(
-            first
-            for first in FIRST_PORTS
-            if claim_ports([port for node in plan_ports(NODES, first) for port in node.ports])
-        )
         chosen = [f"--set={name}={value}" for name, value in self._settings.items()]
-        self._ottla(self.programs[1], "up", "--detach", f"--port={port}", *chosen)
+        self._ottla(self.programs[1], "up", "--detach", f"--port={first_port(NODES)}", *chosen)
 
     def _ottla(self, program: Path, *words: str) -> None:
         run_command(program, *words, "--data", str(self._directory))

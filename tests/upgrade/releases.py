@@ -12,9 +12,11 @@ import sys
 import tempfile
 from pathlib import Path
 
-RELEASES = ("cc8873f", "1106f75")
-"""Commits of all released versions, the oldest first."""
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
+LEVELS = {"cc8873f": 25, "1106f75": 26, "6a00cea": 27}
+"""The commit of each release, the oldest first, and its highest metadata.version."""
+RELEASES = tuple(LEVELS)
 ENVIRONMENTS = ROOT / ".venv" / "released"
 PRESENT = Path(sys.executable).with_name("ottla")
 """The command of this checkout."""

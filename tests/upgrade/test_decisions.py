@@ -18,7 +18,7 @@ from controller.state import ClusterState
 from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.group_configs import GROUP_CONFIGS
 from ottla.core.topic_configs import TOPIC_CONFIGS
-from tests.property import test_cluster_state
+from tests.property import cluster_state_machine
 from tests.upgrade.decide import COMMAND, SNAPSHOT
 from tests.upgrade.decisions import Commands, differences
 from tests.upgrade.releases import PRESENT, RELEASES, released
@@ -169,7 +169,7 @@ def test_a_released_version_goes_on_from_a_snapshot_of_this_one(release):
 def test_the_life_of_a_cluster_is_decided_as_before(release, monkeypatch):
     log = Commands()
 
-    class Recorded(test_cluster_state.ClusterMachine):
+    class Recorded(cluster_state_machine.ClusterMachine):
         LEVEL = 0
 
         def __init__(self):
@@ -180,7 +180,7 @@ def test_the_life_of_a_cluster_is_decided_as_before(release, monkeypatch):
         log.apply(index, 1, command.SerializeToString())
         return apply(state, index, command)
 
-    monkeypatch.setattr(test_cluster_state, "apply", recorded)
+    monkeypatch.setattr(cluster_state_machine, "apply", recorded)
     run_state_machine_as_test(
         Recorded,
         settings=settings(

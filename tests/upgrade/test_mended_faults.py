@@ -1,7 +1,5 @@
 """Clusters that a fault of a released version has stopped can be upgraded, and get well by that."""
 
-import pytest
-
 from ottla.client import Admin, Producer
 from tests.upgrade.mixed_cluster import MixedCluster
 from tests.upgrade.releases import released
@@ -9,7 +7,6 @@ from tests.upgrade.releases import released
 PLACE = ("orders", 0)
 
 
-@pytest.mark.released
 def test_a_replica_that_its_old_version_cannot_mend_gets_in_sync_with_this_one(tmp_path):
     """cc8873f: a follower that begins anew refuses a batch in which the leader's log begins."""
     with (

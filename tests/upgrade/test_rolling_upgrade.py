@@ -8,7 +8,6 @@ from tests.upgrade.releases import RELEASES
 SEED = 3
 
 
-@pytest.mark.released
 @pytest.mark.parametrize("release", RELEASES)
 def test_a_running_cluster_is_upgraded_and_taken_back_without_a_loss(release, tmp_path, capsys):
     result = run(release, SEED, ("forward", "back"), tmp_path, print, load=0.3)

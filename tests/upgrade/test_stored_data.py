@@ -1,17 +1,6 @@
-"""Data that a released version left after kill -9 of all nodes opens whole.
-
-`data.tar.gz` of a release holds the folder of its ``ottla up`` with three nodes, and `what.json`:
-what clients saw in that cluster. Nothing of it may be missing, or be another.
-"""
+"""Data that a released version left after kill -9 of all nodes opens whole."""
 
 import hashlib
-import json
-import os
-import subprocess
-import sys
-import tarfile
-import time
-from pathlib import Path
 
 import confluent_kafka
 import pytest
@@ -21,36 +10,15 @@ from confluent_kafka.admin import AdminClient
 from ottla.client import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.quotas import CLIENT_ID, QuotaEntity
-
-SAMPLES = sorted(Path(__file__).parent.glob("*/data.tar.gz"))
-YEARS_MS = 100 * 365 * 86_400_000
-TIME_STANDS_STILL = {
-    "OTTLA_LOG_RETENTION_CHECK_INTERVAL_MS": str(YEARS_MS),
-    "OTTLA_OFFSETS_RETENTION_MINUTES": str(2**31 - 1),
-}
-"""The sample grows older; what is due to be deleted by now is not the subject here."""
-SECONDS_MAX = 60
+from tests.support.waiting import SECONDS_MAX, attempts
+from tests.upgrade.releases import RELEASES
+from tests.upgrade.stored_data import running_sample
 
 
-def ottla(*words, **more):
-    command = [str(Path(sys.executable).with_name("ottla")), *words]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False, **more)
-    assert done.returncode == 0, done.stderr
-
-
-@pytest.fixture(scope="module", params=SAMPLES, ids=lambda file: file.parent.name)
+@pytest.fixture(scope="module", params=RELEASES)
 def opened(request, tmp_path_factory):
-    """The brokers' addresses, and what has to be there."""
-    folder = tmp_path_factory.mktemp("stored")
-    with tarfile.open(request.param) as archive:
-        archive.extractall(folder, filter="data")
-    data = str(folder / "data")
-    what = json.loads((folder / "what.json").read_text("utf-8"))
-    try:
-        ottla("up", "--detach", "--data", data, env={**os.environ, **TIME_STANDS_STILL})
-        yield json.loads((folder / "data/cluster.json").read_text("utf-8"))["bootstrap"], what
-    finally:
-        ottla("down", "--data", data)
+    with running_sample(request.param, tmp_path_factory.mktemp("stored")) as sample:
+        yield sample
 
 
 def consumer(bootstrap, isolation):
@@ -71,14 +39,14 @@ def records(bootstrap, topic, partitions, isolation="read_committed"):
     left = set(partitions)
     reader = consumer(bootstrap, isolation)
     reader.assign([TopicPartition(topic, partition, 0) for partition in partitions])
-    deadline = time.monotonic() + SECONDS_MAX
-    while left:
-        assert time.monotonic() < deadline, f"partitions {left} of {topic} are not readable"
+    for _ in attempts(lambda: f"partitions {left} of {topic}", pause_seconds=0):
         for message in reader.consume(1000, 0.2):
             if message.error():
                 left.discard(message.partition())
             else:
                 found[message.partition()].append(message)
+        if not left:
+            break
     reader.close()
     return found
 

@@ -1,19 +1,19 @@
 """What a released version offered is still there: programs that use it keep working.
 
-Each release has a folder here with its `surface.json`, made by ``python -m tests.upgrade.surface``.
+Each release has a folder in tests/upgrade with its `surface.json`, made by
+``python -m tests.upgrade.surface``.
 To take something away, write its entry into STRUCK with the sentence that users get in its place.
 """
 
 import json
 import re
-from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.upgrade.surface import surface
 
-ROOT = Path(__file__).parents[2]
-RELEASES = sorted(Path(__file__).parent.glob("*/surface.json"))
+RELEASES = sorted(ROOT.glob("tests/upgrade/*/surface.json"))
 STRUCK: dict[str, str] = {}
 """Entry, as the failing test prints it, and the sentence."""
 

@@ -1,0 +1,60 @@
+"""The data that each release left after kill -9 of all nodes.
+
+`COMMIT/data.tar.gz` has the folder `data` of an ``ottla up`` with three nodes, its `archive` if the
+release had one, and `what.json`: what clients saw in that cluster.
+"""
+
+import contextlib
+import json
+import os
+import subprocess
+import tarfile
+from pathlib import Path
+
+from ottla.local.plan import ClusterPlan
+from tests.upgrade.releases import PRESENT, RELEASES
+
+_YEARS_MS = 100 * 365 * 86_400_000
+_NO_EXPIRY = {
+    "OTTLA_LOG_RETENTION_CHECK_INTERVAL_MS": str(_YEARS_MS),
+    "OTTLA_OFFSETS_RETENTION_MINUTES": str(2**31 - 1),
+}
+"""The samples grow older, and retention is not the subject here."""
+
+
+def sample_ports():
+    """The ports are fixed, because the stored metadata contains them."""
+    ports = set()
+    for release in RELEASES:
+        with _open(release) as sample:
+            state = next(one for one in sample if one.name.endswith("data/cluster.json"))
+            plan = ClusterPlan.from_json(json.load(sample.extractfile(state)))
+        ports.update(port for node in plan.nodes for port in node.ports)
+    return sorted(ports)
+
+
+@contextlib.contextmanager
+def running_sample(release, folder, *options):
+    """Start this version on the sample. Yields the bootstrap address and `what.json`."""
+    with _open(release) as sample:
+        sample.extractall(folder, filter="data")
+    data = folder / "data"
+    if (folder / "archive").exists():
+        options = ("--archive", folder / "archive", *options)
+    try:
+        _ottla("up", "--detach", "--data", data, *options)
+        bootstrap = json.loads((data / "cluster.json").read_text("utf-8"))["bootstrap"]
+        yield bootstrap, json.loads((folder / "what.json").read_text("utf-8"))
+    finally:
+        _ottla("down", "--data", data)
+
+
+def _open(release):
+    return tarfile.open(Path(__file__).with_name(release) / "data.tar.gz")
+
+
+def _ottla(*words):
+    done = subprocess.run(
+        [PRESENT, *words], capture_output=True, text=True, timeout=120, env=os.environ | _NO_EXPIRY
+    )
+    assert done.returncode == 0, done.stderr
