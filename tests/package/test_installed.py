@@ -1,53 +1,28 @@
 """What `make package` built, installed outside the checkout on each Python that is there.
 
-The project that uses it has packages of the names that the server's own packages have. One
-project installs the last commit with the command of the README instead.
+One project installs the last commit with the command of the README instead.
 """
 
-import os
 import re
 import shlex
 import shutil
 import subprocess
-import sys
 import time
 from pathlib import Path
 
 import pytest
 
 from tests.support.first_application import follow, session, write_files
+from tests.support.installed import check_command_line, check_test_cluster, create_project
+from tests.support.paths import ROOT
 from tests.support.shell import first_port
 
 pytestmark = pytest.mark.package
 
-ROOT = Path(__file__).parents[2]
 README = ROOT / "README.md"
 DIST = ROOT / "dist"
-VERSIONS = ("3.11", "3.12", "3.13", "3.14")
+VERSIONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
 PYENV = Path.home() / ".pyenv/versions"
-TEST = """
-import re
-from http.client import HTTPConnection
-
-import broker
-import controller
-import storage
-
-from ottla.client import Consumer, Producer
-
-
-def test_records_arrive_and_our_own_packages_are_ours(ottla_cluster):
-    assert [one.OURS for one in (broker, controller, storage)] == [True] * 3
-    with Producer(ottla_cluster.bootstrap) as producer:
-        producer.send("arrivals", b"one")
-    with Consumer(ottla_cluster.bootstrap) as consumer:
-        consumer.assign_topic("arrivals", "earliest")
-        assert [record.value for record in consumer.records(idle_seconds=1.0)] == [b"one"]
-    http = HTTPConnection(ottla_cluster.http_address(1), timeout=30)
-    for path in ("/console/topics/arrivals/records", "/v1/topics/arrivals/records"):
-        http.request("GET", path)
-        assert re.search(b'[>"]one[<"]', http.getresponse().read())
-"""
 
 
 def pythons():
@@ -62,18 +37,17 @@ def pythons():
 
 
 PYTHONS = pythons()
-OLDEST, NEWEST = next(iter(PYTHONS)), list(PYTHONS)[-1]
+NEWEST = list(PYTHONS)[-1]
 
 
-def install(version, source, *marks):
+def install(version, source):
     """The tests of one project run in one worker."""
     name = f"{version}-{source}"
-    return pytest.param((version, source), id=name, marks=[pytest.mark.xdist_group(name), *marks])
+    return pytest.param((version, source), id=name, marks=pytest.mark.xdist_group(name))
 
 
 INSTALLS = [
-    install(OLDEST, "wheels"),
-    *(install(version, "wheels", pytest.mark.long) for version in list(PYTHONS)[1:-1]),
+    *(install(version, "wheels") for version in list(PYTHONS)[:-1] or PYTHONS),
     install(NEWEST, "readme"),
 ]
 
@@ -93,34 +67,8 @@ def project(request, tmp_path_factory):
     version, source = request.param
     began = time.monotonic()
     folder = tmp_path_factory.mktemp(f"project-{version}")
-    environment = folder / "venv"
-    subprocess.run([PYTHONS[version], "-m", "venv", "--without-pip", environment], check=True)
-    bin_folder = environment / "bin"
-    # Python compiles the modules that the tests import, which are a small part of the libraries.
-    pip = (sys.executable, "-m", "pip", "--python", environment, "--disable-pip-version-check")
-    wanted = (*requirements(source), "pytest")
-    subprocess.run([*pip, "install", "-q", "--no-compile", *wanted], check=True, timeout=600)
-    for name in ("broker", "controller", "storage"):
-        (folder / name).mkdir()
-        (folder / name / "__init__.py").write_text("OURS = True\n")
-    (folder / "test_arrivals.py").write_text(TEST)
-    variables = {"PATH": f"{bin_folder}:{os.environ['PATH']}", "HOME": str(folder)}
-
-    def run(*words, stdin="", code=0):
-        done = subprocess.run(
-            [bin_folder / words[0], *words[1:]],
-            cwd=folder,
-            input=stdin,
-            capture_output=True,
-            text=True,
-            timeout=180,
-            check=False,
-            env=variables,
-        )
-        assert done.returncode == code, done.stdout + done.stderr
-        return done.stderr if code else done.stdout
-
-    run.source, run.variables, run.install_seconds = source, variables, time.monotonic() - began
+    run = create_project(folder, PYTHONS[version], requirements(source))
+    run.source, run.install_seconds = source, time.monotonic() - began
     return run
 
 
@@ -140,19 +88,8 @@ def test_the_application_of_the_readme_works_or_names_the_missing_extra(project,
 
 
 def test_the_command_line_works(project):
-    port = ("--port", first_port(1))
-    project("ottla", "up", "--brokers", "1", "--detach", *port, "--archive", "backup")
-    try:
-        project("ottla", "produce", "orders", stdin="hello\n")
-        read = ("consume", "orders", "--from-beginning", "--max-messages", "1")
-        assert project("ottla", *read) == "hello\n"
-        project("ottla", "log", "verify", ".ottla/node-1/log")
-        project("ottla", "backup", "create", "first")
-        dump = ("log", "dump", "--archive", "backup", "--records", "orders")
-        assert "value 'hello'" in project("ottla", *dump)
-    finally:
-        project("ottla", "down")
+    check_command_line(project)
 
 
 def test_a_project_uses_the_test_cluster_beside_packages_of_the_same_names(project):
-    assert "1 passed" in project("python", "-m", "pytest", "-q", "-p", "no:cacheprovider")
+    check_test_cluster(project)
