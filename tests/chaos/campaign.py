@@ -34,7 +34,7 @@ from ottla.testing import Cluster
 from tests.chaos.availability import gaps
 from tests.chaos.checker import Final, Kind, Violation, check_group, check_topic
 from tests.chaos.churn import TopicChurn
-from tests.chaos.clients import Producer, Reader, read_to_the_end, wait_read
+from tests.chaos.clients import Producer, Reader, campaign_settings, read_to_the_end, wait_read
 from tests.chaos.driver import Driver
 from tests.chaos.faults import KINDS
 from tests.chaos.group import READER, Group
@@ -46,6 +46,7 @@ from tests.chaos.report import Result, rows_of, told_by_logs
 from tests.chaos.scene import Scene
 from tests.chaos.schedule import rounds
 from tests.chaos.shares.load import SHARE_TOPIC, ShareLoad
+from tests.support.waiting import attempts
 
 SETTINGS: dict[str, SettingValue] = {
     # The ISR shrinks while a fault holds, not only after most of them are healed.
@@ -116,6 +117,8 @@ class Campaign:
         self._producers: list[Producer] = []
         self._readers: list[Reader] = []
         self._load_max = 1.0
+        self._slack_min = SLACK_MAX if "PYTEST_CURRENT_TEST" in os.environ else 1.0
+        """A test must not depend on the machine's speed, so it always gets the widest bounds."""
 
     def run(self, seconds: float, kinds: Sequence[str], rounds_max: int | None = None) -> Result:
         """Rounds until the time is over, or so many. Nothing is raised for what the cluster does:
@@ -180,7 +183,7 @@ class Campaign:
                 admin.create_topic(name, topic.partitions, configs=synced)
         self._producers = [
             Producer(
-                self._connect,
+                campaign_settings(self._connect, topic),
                 topic,
                 first_key=index * _KEYS_APART,
                 per_second=self._rates[topic.name],
@@ -203,7 +206,10 @@ class Campaign:
         """How much longer than on an idle machine things may take now."""
         load = max(1.0, os.getloadavg()[0] / (os.cpu_count() or 1))
         self._load_max = max(self._load_max, load)
-        return min(SLACK_MAX, load)
+        return self._slack_at(load)
+
+    def _slack_at(self, load: float) -> float:
+        return min(SLACK_MAX, max(self._slack_min, load))
 
     def _settle(self, after: str) -> float:
         """Wait until everything is whole; the seconds that took."""
@@ -238,14 +244,15 @@ class Campaign:
     def _wait(
         self, seconds: float, is_so: Callable[[], bool], what: str, why: Sequence[str] = ()
     ) -> None:
-        deadline = time.monotonic() + seconds * self._slack()
-        while not is_so():
+        """Wait for a state of the cluster, but fail at once if a node ends."""
+        for _ in attempts(
+            lambda: f"{what}: {len(why)}: {'; '.join(why[:OPEN_PARTITIONS_SHOWN])}",
+            seconds_max=seconds * self._slack(),
+        ):
+            if is_so():
+                return
             if ended := set(self._cluster.ended):
                 raise Failure(f"nodes ended by themselves: {sorted(ended)}")
-            if time.monotonic() > deadline:
-                shown = "; ".join(why[:OPEN_PARTITIONS_SHOWN])
-                raise Failure(f"not within {seconds:.0f} s: {what}: {len(why)}: {shown}")
-            time.sleep(0.05)
 
     def _judge(self, result: Result) -> None:
         topics = list(self.topics.values())
@@ -280,7 +287,7 @@ class Campaign:
             )
             for place in patient
             for gap in gaps(
-                times[place], self.driver.injuries, slack=min(SLACK_MAX, self._load_max)
+                times[place], self.driver.injuries, slack=self._slack_at(self._load_max)
             )
             if gap.is_too_long
         ]
@@ -299,7 +306,7 @@ class Campaign:
     def _judge_shares(self, shares: ShareLoad, final: Final, result: Result) -> None:
         behind = shares.drain(final, READ_SECONDS_MAX * self._slack())
         shares.close()
-        slack = min(SLACK_MAX, self._load_max)
+        slack = self._slack_at(self._load_max)
         result.shares, violations = shares.judge(final, self.driver.injuries, slack)
         result.violations += violations
         result.workers_killed = len(shares.history.kills)

@@ -84,6 +84,17 @@ def check_topic(history: TopicHistory, final: Final) -> list[Violation]:
     return found
 
 
+def check_acknowledgement_order(history: TopicHistory) -> Iterator[Violation]:
+    """The records of each key were acknowledged in the order of their numbers, without a gap."""
+    following: dict[int, int] = defaultdict(int)
+    for ack in history.acks:
+        key, number = key_and_number(ack.identity)
+        if number != following[key]:
+            detail = f"{_name(ack.identity)} was acknowledged in place of {following[key]}"
+            yield Violation(Kind.REORDERED, (history.name, ack.partition), detail, ack.at)
+        following[key] = number + 1
+
+
 def _check_log(history: TopicHistory, final: Final) -> Iterator[Violation]:
     for partition, records in final.items():
         place = (history.name, partition)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import random
 import threading
-import time
 
 import confluent_kafka
 
 from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
 from tests.chaos.clients import CLIENT_LOG
+from tests.support.waiting import wait_until
 
 TOPIC_PREFIX = "churn-"
 TOPICS_MAX = 6
@@ -52,11 +52,12 @@ class TopicChurn:
     def finish(self) -> None:
         """Stop, and check what is there."""
         self.stop()
-        deadline = time.monotonic() + SETTLE_SECONDS_MAX
-        while fault := self._fault():
-            if time.monotonic() > deadline:
-                raise AssertionError(fault)
-            time.sleep(0.2)
+        wait_until(
+            lambda: not self._fault(),
+            self._fault,
+            seconds_max=SETTLE_SECONDS_MAX,
+            pause_seconds=0.2,
+        )
         for topic, partitions in self._live.items():
             self._write(topic, partitions)
 

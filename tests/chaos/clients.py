@@ -1,4 +1,4 @@
-"""Clients that write down what they do: producers, and readers that read all the time."""
+"""The numbered load: producers and readers that record a history, which checker.py judges."""
 
 from __future__ import annotations
 
@@ -8,12 +8,13 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from typing import Self
 
 import aiokafka
 import confluent_kafka
 
 from tests.chaos.history import UNKNOWN_OFFSET, Ack, TopicHistory, identity_of
-from tests.support.ledger import PATIENT_PRODUCER
+from tests.support.waiting import WaitTimeoutError, wait_until
 
 CLIENT_LOG = logging.getLogger("chaos.clients")
 """What librdkafka says; nobody hears it unless a handler is added."""
@@ -22,55 +23,103 @@ CLIENT_LOG.propagate = False
 NO_REBOOTSTRAP = {"metadata.recovery.strategy": "none"}
 """A consumer of librdkafka 2.16 can deadlock when it drops its brokers to bootstrap again:
 rd_kafka_toppar_undelegate and the handler of OffsetForLeaderEpoch wait for each other's lock."""
+PATIENT_PRODUCER: dict[str, str | int | bool] = {
+    "acks": "all",
+    "enable.idempotence": True,
+    "linger.ms": 2,
+    "message.timeout.ms": 60_000,
+    # A frozen broker closes no connection: the client gives up its requests by itself.
+    "socket.timeout.ms": 5_000,
+    "request.timeout.ms": 4_000,
+    "retry.backoff.ms": 20,
+    "retry.backoff.max.ms": 100,
+    "reconnect.backoff.ms": 20,
+    "reconnect.backoff.max.ms": 200,
+    "topic.metadata.refresh.fast.interval.ms": 50,
+}
+"""Of librdkafka: idempotent, acks=all, and quick to try again."""
 KEYS = 20
-FLUSH_SECONDS_MAX = 60
+FLUSH_SECONDS_MAX = 180
 MESSAGE_TIMEOUT_MS = 120_000
 READ_SECONDS_MAX = 120.0
+"""How long the final read may receive nothing."""
+
+
+def campaign_settings(connect: Mapping[str, str], history: TopicHistory) -> dict[str, object]:
+    """The settings of a campaign's producer, which reaches the cluster with `connect`.
+
+    If the topic is written once and in order, the producer is idempotent. Otherwise it has
+    librdkafka's defaults, which promise only that nothing is lost.
+    """
+    return {
+        **connect,
+        # The log of sequences and epochs helps to explain a duplicate.
+        **({**PATIENT_PRODUCER, "debug": "eos"} if history.once else {}),
+        "message.timeout.ms": MESSAGE_TIMEOUT_MS,
+        "client.id": f"producer-{history.name}",
+        "logger": CLIENT_LOG,
+    }
 
 
 class Producer:
-    """Sends to one topic at a steady rate, in a thread, until it is told to stop.
+    """Sends numbered records to one topic at a steady rate, in a thread, until it is stopped.
 
-    Idempotent with acks=all where the topic is written once and in order; else with librdkafka's
-    defaults (acks=all, retries, many requests in flight), which promise only that nothing is lost.
-    Its keys are its own: KEYS numbers from `first_key` on.
+    It uses `keys` keys from `first_key` on, in turn. A value is the record's number within its
+    key, padded with spaces to `value_bytes`. `settings` are those of librdkafka.
     """
 
     def __init__(
         self,
-        connect: Mapping[str, str],
+        settings: Mapping[str, object],
         history: TopicHistory,
         *,
-        first_key: int,
         per_second: float,
+        first_key: int = 0,
+        keys: int = KEYS,
+        key_is_partition: bool = False,
+        value_bytes: int = 0,
     ) -> None:
-        """`connect` holds the settings with which librdkafka reaches the cluster."""
+        self.sent = 0
         self._history = history
-        self._keys = range(first_key, first_key + KEYS)
+        self._keys = range(first_key, first_key + keys)
+        self._key_is_partition = key_is_partition
+        self._value_bytes = value_bytes
         self._pause = 1.0 / per_second
         self._stop = threading.Event()
-        # What it does with sequences and epochs is logged: who finds a duplicate wants to know.
-        settings = {**PATIENT_PRODUCER, "debug": "eos"} if history.once else {}
-        self._producer = confluent_kafka.Producer(
-            {
-                **connect,
-                **settings,
-                "message.timeout.ms": MESSAGE_TIMEOUT_MS,
-                "client.id": f"producer-{history.name}",
-            },
-            logger=CLIENT_LOG,
-        )
+        self._producer = confluent_kafka.Producer(dict(settings))
         self._thread = threading.Thread(target=self._run, daemon=True)
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.finish()
+
+    def fill(self, records_per_key: int) -> None:
+        """Before `start`: send records as fast as the cluster accepts them."""
+        while self.sent < records_per_key * len(self._keys):
+            self._send()
+            self._producer.poll(0)
+        self._flush()
 
     def start(self) -> None:
         self._thread.start()
 
-    def finish(self) -> None:
-        """Stop sending, and wait until everything sent is acknowledged or was given up."""
+    def finish(self) -> TopicHistory:
+        """Stop sending, and wait until every record is acknowledged or has failed."""
         self._stop.set()
         self._thread.join()
-        if left := self._producer.flush(FLUSH_SECONDS_MAX):
-            self._history.failed.append(f"{left} messages had no answer at the end")
+        self._flush()
+        return self._history
+
+    def abandon(self) -> TopicHistory:
+        """Stop sending, and do not retry the records that are not acknowledged."""
+        self._stop.set()
+        self._thread.join()
+        self._producer.purge()
+        self._producer.flush(10)
+        return self._history
 
     def mark(self) -> Callable[[], bool]:
         """Asks whether every key has an acknowledged message that was sent after this call. Keys
@@ -84,30 +133,43 @@ class Producer:
         return is_written
 
     def _run(self) -> None:
-        sent = self._history.sent
         due = time.monotonic()
-        turn = 0
-        while not self._stop.is_set():
-            key = self._keys[turn % KEYS]
-            number = sent.get(key, 0)
-            sent[key] = number + 1  # before it can be read by anybody
-            try:
-                self._producer.produce(
-                    self._history.name,
-                    key=str(key),
-                    value=str(number),
-                    on_delivery=self._delivered,
-                )
-            except BufferError:
-                sent[key] = number
-                self._producer.poll(0.01)
-                continue
-            turn += 1
-            due += self._pause
-            wait = due - time.monotonic()
-            self._producer.poll(max(0.0, wait))
-            if wait < -0.1:
-                due = time.monotonic()  # no burst after a stall
+        try:
+            while not self._stop.is_set():
+                if not self._send():
+                    continue
+                due += self._pause
+                wait = due - time.monotonic()
+                self._producer.poll(max(0.0, wait))
+                if wait < -0.1:
+                    due = time.monotonic()  # no burst after a stall
+        except confluent_kafka.KafkaException as error:  # fatal: the producer sends no more
+            self._history.failed.append(str(error))
+
+    def _send(self) -> bool:
+        """Send the next record, or return False if the client's queue is full."""
+        sent = self._history.sent
+        key = self._keys[self.sent % len(self._keys)]
+        number = sent.get(key, 0)
+        sent[key] = number + 1  # before it can be read by anybody
+        try:
+            self._producer.produce(
+                self._history.name,
+                key=str(key),
+                value=str(number).ljust(self._value_bytes),
+                partition=key if self._key_is_partition else -1,
+                on_delivery=self._delivered,
+            )
+        except BufferError:
+            sent[key] = number
+            self._producer.poll(0.01)
+            return False
+        self.sent += 1
+        return True
+
+    def _flush(self) -> None:
+        if left := self._producer.flush(FLUSH_SECONDS_MAX):
+            self._history.failed.append(f"{left} records had no response at the end")
 
     def _delivered(
         self, error: confluent_kafka.KafkaError | None, message: confluent_kafka.Message
@@ -124,6 +186,7 @@ class Producer:
                 partition,
                 UNKNOWN_OFFSET if offset is None or offset < 0 else offset,
                 time.monotonic(),
+                message.latency() or 0.0,
             )
         )
         self._history.latest[key] = max(number, self._history.latest.get(key, -1))
@@ -211,15 +274,20 @@ def wait_read(
             place = (history.name, ack.partition)
             wanted[place] = max(ack.offset, wanted.get(place, -1))
     by_name = {history.name: history for history in histories}
-    deadline = time.monotonic() + seconds_max
-    for reader in readers:
-        for (topic, partition), last in wanted.items():
-            reads = by_name[topic].reads[reader, partition]
-            while not reads.offsets or reads.offsets[-1] < last:
-                if time.monotonic() > deadline:
-                    at = reads.offsets[-1] if reads.offsets else None
+
+    def behind() -> str | None:
+        for reader in readers:
+            for (topic, partition), last in wanted.items():
+                offsets = by_name[topic].reads[reader, partition].offsets
+                at = offsets[-1] if offsets else None
+                if at is None or at < last:
                     return f"{reader} is at {at} of {last} in {topic}-{partition}"
-                time.sleep(0.02)
+        return None
+
+    try:
+        wait_until(lambda: not behind(), seconds_max=seconds_max, pause_seconds=0.02)
+    except WaitTimeoutError:
+        return behind()
     return None
 
 
@@ -231,11 +299,13 @@ async def read_to_the_end(bootstrap: str, topic: str) -> dict[int, list[tuple[in
     await consumer.start()
     try:
         assigned = sorted(consumer.assignment())
+        assert assigned, f"{topic} has no partitions"
         ends = await consumer.end_offsets(assigned)
         found: dict[int, list[tuple[int, int]]] = {tp.partition: [] for tp in assigned}
-        async with asyncio.timeout(READ_SECONDS_MAX):
+        async with asyncio.timeout(READ_SECONDS_MAX) as limit:
             while any([await consumer.position(tp) < ends[tp] for tp in assigned]):
                 for tp, records in (await consumer.getmany(timeout_ms=500)).items():
+                    limit.reschedule(asyncio.get_running_loop().time() + READ_SECONDS_MAX)
                     found[tp.partition] += [
                         (r.offset, identity_of(int(r.key), int(r.value))) for r in records
                     ]

@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import threading
 from array import array
+from bisect import bisect
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import pairwise
 
 UNKNOWN_OFFSET = -1
 """librdkafka knows that a message is there, but not where: its request timed out, and the repeated
@@ -40,6 +42,7 @@ class Ack:
     partition: int
     offset: int
     at: float
+    latency_seconds: float = 0.0
 
 
 class Acks:
@@ -49,12 +52,14 @@ class Acks:
         self.times = array("d")
         self.identities = array("q")
         self.partitions = array("i")
+        self.latencies = array("f")
         self.offsets = array("q")
 
     def note(self, ack: Ack) -> None:
         self.identities.append(ack.identity)
         self.partitions.append(ack.partition)
         self.offsets.append(ack.offset)
+        self.latencies.append(ack.latency_seconds)
         self.times.append(ack.at)  # last: who counts by it finds the others complete
 
     def __len__(self) -> int:
@@ -67,6 +72,7 @@ class Acks:
                 self.partitions[index],
                 self.offsets[index],
                 self.times[index],
+                self.latencies[index],
             )
 
 
@@ -105,6 +111,16 @@ class TopicHistory:
     steady: set[str] = field(default_factory=set)
     complaints: list[str] = field(default_factory=list)
     """What a reader was told that may never be: its position is gone, the log was cut."""
+
+    @property
+    def acknowledged(self) -> set[int]:
+        """The identities of the acknowledged records."""
+        return set(self.acks.identities)
+
+    def longest_gap(self, since: float = 0.0) -> float:
+        """The longest time between two acknowledgements that ended after `since`, in seconds."""
+        times = self.acks.times[max(0, bisect(self.acks.times, since) - 1) :]
+        return max((b - a for a, b in pairwise(times)), default=0.0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
 import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -29,6 +28,7 @@ from ottla.local.ports import free_ports
 from tests.chaos.churn import TOPIC_PREFIX
 from tests.chaos.kind import Harm, Kind, Steps
 from tests.chaos.scene import ASK_SECONDS_MAX, Scene
+from tests.support.waiting import attempts
 
 WAIT_SECONDS_MAX: Final = 90.0
 POLL_SECONDS: Final = 0.2
@@ -282,10 +282,9 @@ def _stopped(scene: Scene, nodes: Sequence[int], rng: random.Random) -> Iterator
 
 
 def _wait(condition: Callable[[], bool], what: str, harm: Harm) -> Steps:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not condition():
-        if time.monotonic() > deadline:
-            raise OttlaError(f"not within {WAIT_SECONDS_MAX:.0f} s: {what}")
+    for _ in attempts(what, seconds_max=WAIT_SECONDS_MAX, pause_seconds=0):
+        if condition():
+            return
         yield Harm(harm.about, POLL_SECONDS, harm.nodes)
 
 

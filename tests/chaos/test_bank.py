@@ -13,10 +13,10 @@ from ottla.core.backup import RestorePoint
 from ottla.testing import Cluster
 from tests.chaos import bank
 from tests.support.object_stores import object_store
-from tests.support.operating import until
 from tests.support.restores import restore
+from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.scenario, pytest.mark.long]
+pytestmark = pytest.mark.object_stores
 
 POINTS = 20
 KILLS = 4
@@ -32,9 +32,9 @@ def work_and_die(url: str) -> list[RestorePoint]:
 
             def work_for(point_count: int) -> None:
                 transfers = bank.done(admin)
-                until(lambda: bank.done(admin) > transfers, 120)
+                wait_until(lambda: bank.done(admin) > transfers, seconds_max=120)
                 wanted = len(admin.list_restore_points()) + point_count
-                until(lambda: len(admin.list_restore_points()) >= wanted, 120)
+                wait_until(lambda: len(admin.list_restore_points()) >= wanted, seconds_max=120)
 
             work_for(1)
             skipped = len(admin.list_restore_points())
@@ -48,10 +48,7 @@ def work_and_die(url: str) -> list[RestorePoint]:
         return admin.list_restore_points()[skipped:]
 
 
-@pytest.mark.parametrize(
-    "kind",
-    ["folder", *(pytest.param(kind, marks=pytest.mark.object_stores) for kind in ("s3", "az"))],
-)
+@pytest.mark.parametrize("kind", ["folder", "s3", "az"])
 def test_the_books_are_whole_at_every_restore_point_and_the_bank_continues(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -72,7 +69,7 @@ def test_the_books_are_whole_at_every_restore_point_and_the_bank_continues(
                 counts.append(bank.audit(new))
                 total = bank.order(new, 20)
                 with bank.running(partial(bank.teller, new)):
-                    until(lambda: bank.done(admin) >= total)  # noqa: B023
+                    wait_until(lambda: bank.done(admin) >= total)  # noqa: B023
                 assert bank.audit(new) == total
         assert counts == sorted(counts)
         assert 0 < counts[0] < counts[-1]

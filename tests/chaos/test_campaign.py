@@ -18,7 +18,6 @@ SECONDS_MAX = 120.0
 KINDS = ("kill again", "kill two", "pause", "terminate")
 
 
-@pytest.mark.long  # CI runs this campaign in test_campaign_in_namespaces.py
 def test_nothing_is_lost_and_everything_heals(capsys: pytest.CaptureFixture[str]) -> None:
     with Cluster(brokers=3, settings=SETTINGS | SHARE_SETTINGS) as cluster:
         result = Campaign(cluster, SEED, shares=True, say=print).run(SECONDS_MAX, KINDS, ROUNDS)

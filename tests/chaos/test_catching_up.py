@@ -19,7 +19,8 @@ import confluent_kafka
 import pytest
 
 from ottla.testing import Cluster
-from tests.support.ledger import SteadyProducer, account, read_all
+from tests.chaos.history import Ack
+from tests.support.ledger import Ledger, SteadyProducer, account, read_all
 from tests.support.topics import create_topic
 
 pytestmark = pytest.mark.scenario
@@ -30,37 +31,22 @@ CALM_SECONDS = 3.0
 SECONDS_MAX = 240.0
 
 
-class TimedProducer(SteadyProducer):
-    """Notes how long each acknowledgement took."""
+def within(ledger: Ledger, since: float, until: float) -> list[Ack]:
+    return [ack for ack in ledger.acks if since <= ack.at < until]
 
-    def __init__(self, bootstrap: str, topic: str) -> None:
-        super().__init__(bootstrap, topic, per_second=200)
-        self.took: list[tuple[float, float]] = []
-        """(when, seconds)."""
 
-    def _delivered(
-        self, error: confluent_kafka.KafkaError | None, message: confluent_kafka.Message
-    ) -> None:
-        super()._delivered(error, message)
-        latency = message.latency()
-        if error is None and latency is not None:
-            self.took.append((time.monotonic(), latency))
-
-    def within(self, since: float, until: float) -> list[tuple[float, float]]:
-        return [(at, took) for at, took in self.took if since <= at < until]
-
-    def row(self, since: float, until: float) -> str:
-        """What it saw in [since, until)."""
-        seen = self.within(since, until)
-        if not seen:
-            return f"{self._topic}: nothing was acknowledged in {until - since:.1f} s"
-        gaps = [b - a for (a, _), (b, _) in itertools.pairwise(seen)]
-        ms = sorted(1_000 * took for _, took in seen)
-        return (
-            f"{self._topic}: {len(ms)} acknowledged in {until - since:.1f} s, p50 "
-            f"{statistics.median(ms):.1f} ms, p99 {ms[len(ms) * 99 // 100]:.1f} ms, worst "
-            f"{ms[-1]:.0f} ms, longest gap {1_000 * max(gaps, default=0.0):.0f} ms"
-        )
+def row(ledger: Ledger, since: float, until: float) -> str:
+    """Describe the acknowledgements in [since, until)."""
+    seen = within(ledger, since, until)
+    if not seen:
+        return f"{ledger.name}: nothing was acknowledged in {until - since:.1f} s"
+    gaps = [b.at - a.at for a, b in itertools.pairwise(seen)]
+    ms = sorted(1_000 * ack.latency_seconds for ack in seen)
+    return (
+        f"{ledger.name}: {len(ms)} acknowledged in {until - since:.1f} s, p50 "
+        f"{statistics.median(ms):.1f} ms, p99 {ms[len(ms) * 99 // 100]:.1f} ms, worst "
+        f"{ms[-1]:.0f} ms, longest gap {1_000 * max(gaps, default=0.0):.0f} ms"
+    )
 
 
 @pytest.fixture
@@ -111,10 +97,12 @@ def test_acks_all_goes_on_while_a_broker_catches_up(cluster: Cluster) -> None:
     cluster.kill(victim)
     write(cluster, "missed", MISSED_BYTES)
     forget_cached(cluster.directory)
-    producers = [TimedProducer(cluster.bootstrap, topic) for topic in ("missed", "live")]
+    producers = [
+        SteadyProducer(cluster.bootstrap, topic, per_second=200) for topic in ("missed", "live")
+    ]
     for producer in producers:
         producer.start()
-        assert producer.wait_acknowledged_after(time.monotonic(), 60) is not None
+        producer.wait_acknowledged_after(time.monotonic())
     began_at = time.monotonic()
     time.sleep(CALM_SECONDS)
     started_at = time.monotonic()
@@ -130,10 +118,10 @@ def test_acks_all_goes_on_while_a_broker_catches_up(cluster: Cluster) -> None:
         ("catching up", started_at, in_sync_at),
         ("after", in_sync_at, ended_at),
     ):
-        for producer in producers:
-            print(f"{name:12} {producer.row(since, until)}")  # noqa: T201
-    for producer in producers:
-        assert producer.within(started_at, in_sync_at)
+        for ledger in ledgers:
+            print(f"{name:12} {row(ledger, since, until)}")  # noqa: T201
+    for ledger in ledgers:
+        assert within(ledger, started_at, in_sync_at)
     assert "catching up with broker" in cluster.log(victim)
     assert not any(ledger.failed for ledger in ledgers)
     account(ledgers[1], asyncio.run(read_all(cluster.bootstrap, "live")))

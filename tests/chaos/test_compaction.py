@@ -4,7 +4,6 @@ its start, and led by a replica that never had what was compacted away."""
 from __future__ import annotations
 
 import shutil
-import time
 
 import confluent_kafka
 import pytest
@@ -12,12 +11,12 @@ import pytest
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic
 from ottla.testing import Cluster
+from tests.support.waiting import attempts
 
 pytestmark = pytest.mark.scenario
 
 TOPIC = "latest"
 KEYS = 50
-SECONDS_MAX = 90.0
 
 
 def produce(cluster: Cluster, first: int, count: int) -> dict[bytes, bytes]:
@@ -56,8 +55,7 @@ def read(bootstrap: str) -> list[tuple[int, bytes, bytes]]:
     _, end = consumer.get_watermark_offsets(here, timeout=30)
     consumer.assign([here])
     found: list[tuple[int, bytes, bytes]] = []
-    deadline = time.monotonic() + SECONDS_MAX
-    while time.monotonic() < deadline:
+    for _ in attempts("the end of the log", pause_seconds=0):
         message = consumer.poll(0.5)
         if message is not None and message.error() is None:
             found.append((message.offset() or 0, message.key() or b"", message.value() or b""))
@@ -68,16 +66,14 @@ def read(bootstrap: str) -> list[tuple[int, bytes, bytes]]:
 
 
 def wait_compacted(cluster: Cluster, at_most: int) -> list[tuple[int, bytes, bytes]]:
-    deadline = time.monotonic() + SECONDS_MAX
-    while True:
-        found = read(cluster.bootstrap)
+    found: list[tuple[int, bytes, bytes]] = []
+    for _ in attempts(lambda: f"compaction of {len(found)} records", pause_seconds=0.3):
+        found[:] = read(cluster.bootstrap)
         if len(found) <= at_most:
-            return found
-        assert time.monotonic() < deadline, f"{len(found)} records are left"
-        time.sleep(0.3)
+            break
+    return found
 
 
-@pytest.mark.long  # CI runs it in the stage macos
 def test_the_latest_values_survive_compaction_and_fail_over() -> None:
     settings = {"log.cleaner.backoff.ms": 100}
     with Cluster(brokers=3, settings=settings) as cluster:

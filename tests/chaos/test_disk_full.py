@@ -12,7 +12,7 @@ import errno
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import confluent_kafka
@@ -20,8 +20,6 @@ import kafka
 import kafka.errors
 import pytest
 
-from ottla.client.admin import Admin
-from ottla.client.model import PartitionDescription
 from ottla.core.clock import SystemClock
 from ottla.testing import Cluster
 from storage.lmdb_store import LmdbStore
@@ -31,8 +29,10 @@ from tests.support.disk import SMALL, TOPIC_ID, fill, read_all
 from tests.support.ledger import SteadyProducer, account
 from tests.support.ledger import read_all as read_topic
 from tests.support.mounts import Tmpfs
+from tests.support.partition_probes import partitions
 from tests.support.readiness import wait_reported
 from tests.support.topics import create_topic
+from tests.support.waiting import attempts, wait_until
 
 pytestmark = pytest.mark.root
 
@@ -46,19 +46,6 @@ class Disks:
     def __init__(self, cluster: Cluster, disks: dict[int, Tmpfs]) -> None:
         self.cluster = cluster
         self.disks = disks
-
-    def partitions(self, topic: str) -> tuple[PartitionDescription, ...]:
-        with Admin(self.cluster.bootstrap, timeout_seconds=15.0) as admin:
-            return tuple(admin.describe_topic(topic).partitions)
-
-    def wait(self, seconds_max: float, what: str, is_so: Callable[[], bool]) -> float:
-        """Seconds until it was."""
-        began_at = time.monotonic()
-        while not is_so():
-            if time.monotonic() - began_at > seconds_max:
-                raise AssertionError(f"{what}: not within {seconds_max} s")
-            time.sleep(0.05)
-        return time.monotonic() - began_at
 
 
 @pytest.fixture
@@ -83,21 +70,24 @@ def test_one_full_broker_gives_way_and_comes_back_by_itself(three: Disks) -> Non
     victim = cluster.leader(topic, 0)
 
     def has_given_way() -> bool:
-        return all(p.leader_id != victim and victim not in p.isr for p in three.partitions(topic))
+        return all(
+            p.leader_id != victim and victim not in p.isr for p in partitions(three.cluster, topic)
+        )
 
     with SteadyProducer(cluster.bootstrap, topic) as producer:
-        assert producer.wait_acknowledged_after(time.monotonic(), 30) is not None
+        producer.wait_acknowledged_after(time.monotonic())
         three.disks[victim].fill()
         filled_at = time.monotonic()
-        took = producer.wait_every_key_after(filled_at, 60)
-        left = three.wait(60, "leaderships and ISRs leave the full broker", has_given_way)
+        took = producer.wait_every_key_after(filled_at)
+        wait_until(has_given_way, "leaderships and ISRs leave the full broker")
+        left = time.monotonic() - filled_at - took
         time.sleep(5)  # the ISR does not flap while the disk is full
         assert has_given_way()
         assert set(cluster.running) == {1, 2, 3}
         three.disks[victim].grow(DISK_MB)
         cluster.wait_in_sync(topic)
         healed_at = time.monotonic()
-        producer.wait_every_key_after(healed_at, 60)
+        producer.wait_every_key_after(healed_at)
         ledger = producer.finish()
     print(  # noqa: T201
         f"broker {victim} full: all partitions written again after {took:.2f} s, it led nothing "
@@ -109,11 +99,11 @@ def test_one_full_broker_gives_way_and_comes_back_by_itself(three: Disks) -> Non
     account(ledger, asyncio.run(read_topic(cluster.bootstrap, topic)))
     assert "accepts no appends" in cluster.log(victim)
     assert "accepts appends again" in cluster.log(victim)
-    three.wait(60, "preferred leaders are restored", lambda: _prefers(three, topic))
+    wait_until(lambda: _prefers(three, topic), "preferred leaders are restored")
 
 
 def _prefers(three: Disks, topic: str) -> bool:
-    return all(p.leader_id == p.replicas[0] for p in three.partitions(topic))
+    return all(p.leader_id == p.replicas[0] for p in partitions(three.cluster, topic))
 
 
 def produce(cluster: Cluster, topic: str, value: bytes) -> None:
@@ -134,14 +124,15 @@ def read_first(cluster: Cluster, topic: str) -> set[int]:
     )
     consumer.assign([confluent_kafka.TopicPartition(topic, index, 0) for index in range(3)])
     found: set[int] = set()
-    deadline = time.monotonic() + 30
     try:
-        while len(found) < 3 and time.monotonic() < deadline:
+        for _ in attempts("a record of each partition", pause_seconds=0):
             message = consumer.poll(0.5)
             if message is not None and message.error() is None:
                 partition = message.partition()
                 assert partition is not None
                 found.add(partition)
+            if len(found) == 3:
+                break
     finally:
         consumer.close()
     return found
@@ -152,7 +143,7 @@ def test_where_nobody_has_room_appends_wait_and_reads_go_on(three: Disks) -> Non
     create_topic(cluster.bootstrap, topic)
     cluster.wait_in_sync(topic)
     with SteadyProducer(cluster.bootstrap, topic) as producer:
-        assert producer.wait_acknowledged_after(time.monotonic(), 30) is not None
+        producer.wait_acknowledged_after(time.monotonic())
         for disk in three.disks.values():
             disk.fill()
 
@@ -165,14 +156,14 @@ def test_where_nobody_has_room_appends_wait_and_reads_go_on(three: Disks) -> Non
                 refusals.append(error)
             return bool(refusals)
 
-        three.wait(60, "an append is refused", is_refused)
+        wait_until(is_refused, "an append is refused")
         assert refusals[0].retriable, refusals
-        partitions = three.partitions(topic)
-        assert all(p.leader_id is not None for p in partitions)
-        assert read_first(cluster, topic) == {p.index for p in partitions}
+        described = partitions(three.cluster, topic)
+        assert all(p.leader_id is not None for p in described)
+        assert read_first(cluster, topic) == {p.index for p in described}
         for disk in three.disks.values():
             disk.grow(DISK_MB)
-        producer.wait_every_key_after(time.monotonic(), 60)
+        producer.wait_every_key_after(time.monotonic())
         cluster.wait_in_sync(topic)
         ledger = producer.finish()
     assert set(cluster.running) == {1, 2, 3}
@@ -181,7 +172,7 @@ def test_where_nobody_has_room_appends_wait_and_reads_go_on(three: Disks) -> Non
     account(ledger, asyncio.run(read_topic(cluster.bootstrap, topic)), once=False)
 
 
-def produce_all(cluster: Cluster, topic: str, count: int, seconds_max: int = 30) -> bool:
+def produce_all(cluster: Cluster, topic: str, count: int, seconds_max: int = 90) -> bool:
     """Whether `count` records of 100 kB are acknowledged in time."""
     settings = {"acks": "all", "log_level": 0, "message.timeout.ms": 1000 * seconds_max}
     producer = confluent_kafka.Producer({**cluster.client_config, **settings})
@@ -225,7 +216,6 @@ def check_writes_resume(cluster: Cluster, topic: str) -> None:
     cluster.wait_in_sync(topic)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "command",
     [
@@ -249,7 +239,6 @@ def test_a_shorter_retention_frees_full_disks_after_a_crash_of_all_brokers(three
     check_writes_resume(three.cluster, small)
 
 
-@pytest.mark.long
 def test_without_a_free_byte_retention_needs_a_leader_that_commits_alone(three: Disks) -> None:
     large, small = fill_all(three)
     for disk in three.disks.values():

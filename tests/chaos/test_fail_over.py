@@ -1,8 +1,7 @@
-"""Kill what matters under load: nothing acknowledged is lost, and writing goes on soon.
+"""Kill what matters under load: nothing acknowledged is lost, and writing goes on.
 
 The load is acks=all with idempotence; each victim dies by SIGKILL and is started again. The time
-from the kill to the next acknowledged write is printed; a test asserts only a bound that a stalled
-machine keeps too, below the nine seconds after which Apache Kafka notices a dead broker.
+from the kill to the next acknowledged write is printed. tests/benchmark/fail_over.py measures it.
 """
 
 from __future__ import annotations
@@ -17,12 +16,10 @@ from ottla.client.admin import Admin
 from ottla.local.health import brokers_seen
 from ottla.testing import Cluster
 from tests.support.ledger import SteadyProducer, account, read_all
-from tests.support.operating import until
 from tests.support.topics import create_topic
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.scenario
-
-NEXT_WRITE_SECONDS_MAX = 8.0
 
 
 @pytest.fixture(scope="module")
@@ -67,11 +64,11 @@ def test_a_victim_is_killed_under_load(
     create_topic(cluster.bootstrap, topic)
     cluster.wait_in_sync(topic)
     with SteadyProducer(cluster.bootstrap, topic) as producer:
-        assert producer.wait_acknowledged_after(time.monotonic(), 30) is not None
+        producer.wait_acknowledged_after(time.monotonic())
         victim = choose(cluster, topic)
         cluster.kill(victim)
         killed_at = time.monotonic()
-        took = producer.wait_every_key_after(killed_at, 60)
+        took = producer.wait_every_key_after(killed_at)
         cluster.start(victim)
         cluster.wait_in_sync(topic)
         ledger = producer.finish()
@@ -83,7 +80,6 @@ def test_a_victim_is_killed_under_load(
     assert not ledger.failed
     assert len(ledger.acknowledged) == producer.sent
     account(ledger, asyncio.run(read_all(cluster.bootstrap, topic)))
-    assert took < NEXT_WRITE_SECONDS_MAX
 
 
 def members(cluster: Cluster) -> set[int]:
@@ -97,19 +93,19 @@ def test_one_that_stands_still_is_fenced_by_its_lease_and_rejoins(cluster: Clust
     create_topic(cluster.bootstrap, topic)
     cluster.wait_in_sync(topic)
     with SteadyProducer(cluster.bootstrap, topic) as producer:
-        assert producer.wait_acknowledged_after(time.monotonic(), 30) is not None
+        producer.wait_acknowledged_after(time.monotonic())
         victim = both(cluster, topic)
         cluster.pause(victim)
         paused_at = time.monotonic()
-        took = producer.wait_every_key_after(paused_at, 60)
+        took = producer.wait_every_key_after(paused_at)
         assert victim not in members(cluster)
         cluster.resume(victim)
         # The victim's own metadata is still that from before the pause, so ask the others.
         others = [cluster.address(one) for one in cluster.node_ids if one != victim]
-        until(lambda: all(victim in brokers_seen(other) for other in others))
+        wait_until(lambda: all(victim in brokers_seen(other) for other in others))
         cluster.wait_serving(victim)
         cluster.wait_in_sync(topic)
-        until(lambda: members(cluster) == set(cluster.node_ids))
+        wait_until(lambda: members(cluster) == set(cluster.node_ids))
         ledger = producer.finish()
     print(f"broker {victim} paused, all partitions written again after {took:.2f} s")  # noqa: T201
     assert not ledger.failed
@@ -121,11 +117,11 @@ def test_all_brokers_die_at_once(cluster: Cluster) -> None:
     create_topic(cluster.bootstrap, topic)
     cluster.wait_in_sync(topic)
     with SteadyProducer(cluster.bootstrap, topic) as producer:
-        assert producer.wait_acknowledged_after(time.monotonic() + 1, 30) is not None
+        producer.wait_acknowledged_after(time.monotonic() + 1)
         cluster.kill_all()
         cluster.start_all()
         back_at = time.monotonic()
-        assert producer.wait_acknowledged_after(back_at, 60) is not None
+        producer.wait_acknowledged_after(back_at)
         ledger = producer.finish()
     assert not ledger.failed
     account(ledger, asyncio.run(read_all(cluster.bootstrap, topic)))

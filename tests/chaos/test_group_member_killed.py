@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import confluent_kafka
@@ -13,6 +12,7 @@ import pytest
 
 from ottla.testing import Cluster
 from tests.support.topics import create_topic
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.scenario
 
@@ -68,13 +68,6 @@ def produce(cluster: Cluster, topic: str, first: int, count: int) -> None:
     assert producer.flush(60) == 0
 
 
-def wait_until(what: str, condition: Callable[[], bool], seconds_max: float = 60.0) -> None:
-    deadline = time.monotonic() + seconds_max
-    while not condition():
-        assert time.monotonic() < deadline, f"not within {seconds_max} s: {what}"
-        time.sleep(0.05)
-
-
 def test_the_others_take_over(
     ottla_cluster: Cluster, members: list[Member], tmp_path: Path
 ) -> None:
@@ -86,22 +79,22 @@ def test_the_others_take_over(
         return [set(m.lines("assigned")[-1]) if m.lines("assigned") else set() for m in members]
 
     wait_until(
-        "each of three members has two of six partitions",
         lambda: (
             sorted(map(len, assignment())) == [2, 2, 2]
             and set.union(*assignment()) == set("012345")
         ),
+        "each of three members has two of six partitions",
     )
     produce(cluster, topic, 0, MESSAGES)
 
     def values() -> set[str]:
         return {line[2] for member in members for line in member.lines("got")}
 
-    wait_until("the first messages are consumed", lambda: len(values()) == MESSAGES)
+    wait_until(lambda: len(values()) == MESSAGES, "the first messages are consumed")
 
     members[1].kill()
     produce(cluster, topic, MESSAGES, MESSAGES)
-    wait_until("nothing is missed after a member died", lambda: len(values()) == 2 * MESSAGES)
+    wait_until(lambda: len(values()) == 2 * MESSAGES, "nothing is missed after a member died")
     left = [members[0], members[2]]
     assert set().union(*(set(m.lines("assigned")[-1]) for m in left)) == set("012345")
 
@@ -115,7 +108,7 @@ def test_the_others_take_over(
     def committed() -> dict[int, int]:
         return {tp.partition: tp.offset for tp in observer.committed(partitions, timeout=30)}
 
-    wait_until("everything that was consumed is committed", lambda: committed() == ends)
+    wait_until(lambda: committed() == ends, "everything that was consumed is committed")
     observer.close()
     for member in left:
         member.process.terminate()
@@ -124,11 +117,11 @@ def test_the_others_take_over(
     members.append(resumed)
     produce(cluster, topic, 2 * MESSAGES, 100)
     wait_until(
-        "the new messages are consumed",
         lambda: (
             {line[2] for line in resumed.lines("got")}
             >= {str(number) for number in range(2 * MESSAGES, 2 * MESSAGES + 100)}
         ),
+        "the new messages are consumed",
     )
     first: dict[int, int] = {}
     for partition, offset, _ in resumed.lines("got"):

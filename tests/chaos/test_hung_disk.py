@@ -5,8 +5,7 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import confluent_kafka
@@ -16,6 +15,7 @@ from ottla.client import Admin
 from ottla.testing import Cluster
 from tests.support.mounts import Ext4, frozen
 from tests.support.topics import create_topic
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.root
 
@@ -31,13 +31,6 @@ def cluster_on_disks(top: Path, *folder_settings: str) -> Iterator[Cluster]:
         for node_id in (1, 2, 3):
             stack.enter_context(Ext4(top / str(node_id), 64).mounted())
         yield stack.enter_context(Cluster(3, settings=settings, directory=top / "cluster"))
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
 
 
 def readiness(cluster: Cluster, node_id: int) -> dict[str, object]:

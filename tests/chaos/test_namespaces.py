@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import select
 import signal
@@ -23,11 +24,13 @@ from tests.chaos.namespaces import (
     cut_off,
     remove_dead_runs,
 )
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 # Tests that look at the namespaces of the machine must not run at the same time.
 pytestmark = [pytest.mark.root, pytest.mark.xdist_group("namespaces")]
 
 PORT = 7000
+"""Always free, because each test has its own network namespaces."""
 SILENCE_SECONDS = 0.5
 
 
@@ -80,9 +83,9 @@ def test_faults_cut_what_they_say_and_heal(network: Network) -> None:
 
 def test_one_way(network: Network, listeners: dict[int, socket.socket]) -> None:
     with network.inside(1):
-        sender = socket.create_connection((address(2), PORT), 5)
+        sender = socket.create_connection((address(2), PORT), SECONDS_MAX)
     receiver, _ = listeners[2].accept()
-    receiver.settimeout(5)
+    receiver.settimeout(SECONDS_MAX)
     sender.sendall(b"before")
     assert receiver.recv(10) == b"before"
     network.set_fault("one", (Drop(2, 1),))
@@ -91,7 +94,7 @@ def test_one_way(network: Network, listeners: dict[int, socket.socket]) -> None:
     receiver.sendall(b"lost")
     assert select.select([sender], [], [], SILENCE_SECONDS)[0] == []
     network.heal("one")
-    sender.settimeout(10)
+    sender.settimeout(SECONDS_MAX)
     assert sender.recv(10) == b"lost"  # TCP sends it again
     sender.close()
     receiver.close()
@@ -99,11 +102,11 @@ def test_one_way(network: Network, listeners: dict[int, socket.socket]) -> None:
 
 def test_connections_are_reset(network: Network, listeners: dict[int, socket.socket]) -> None:
     with network.inside(1):
-        to_two = socket.create_connection((address(2), PORT), 5)
-        to_three = socket.create_connection((address(3), PORT), 5)
+        to_two = socket.create_connection((address(2), PORT), SECONDS_MAX)
+        to_three = socket.create_connection((address(3), PORT), SECONDS_MAX)
     accepted, _ = listeners[3].accept()
     network.reset_connections(1, 2)
-    to_two.settimeout(5)
+    to_two.settimeout(SECONDS_MAX)
     with pytest.raises(ConnectionError):
         to_two.recv(1)
     to_three.sendall(b"x")
@@ -161,4 +164,5 @@ def test_what_a_killed_run_left_is_removed_by_the_next(tmp_path: Path) -> None:
     assert not (RUNS / run).exists()
     assert not os.path.ismount(tmp_path / "disk")
     state = Path(f"/proc/{pid}/stat")
-    assert not state.exists() or state.read_text().rpartition(")")[2].split()[0] == "Z"
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the process is gone
+        wait_until(lambda: state.read_text().rpartition(")")[2].split()[0] == "Z")

@@ -33,8 +33,11 @@ from ottla.testing import Cluster
 from storage.directory import StopState
 from storage.marks import read_stop_state
 from storage.vfs import OsVfs
-from tests.support.ledger import SteadyProducer, account, read_all
+from tests.chaos.clients import KEYS
+from tests.chaos.history import UNKNOWN_OFFSET, identity_of
+from tests.support.ledger import Found, Ledger, SteadyProducer, account, read_all
 from tests.support.mounts import MOUNT_OPTIONS, Ext4
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.root
 
@@ -45,9 +48,8 @@ SEED = 20_260_000
 DURABLE = {"flush.messages": "1"}
 SMALL_SEGMENTS = {"segment.bytes": "20000", "index.interval.bytes": "512"}
 
-Found = dict[int, list[tuple[int, str, int]]]
-Places = dict[tuple[int, int], tuple[str, int]]
-"""(partition, offset) → (key, number)."""
+Places = dict[tuple[int, int], int]
+"""(partition, offset) → identity."""
 MakeMachines = Callable[[int], "Machines"]
 
 
@@ -58,10 +60,8 @@ def wait_stopped(pid: int) -> None:
         except OSError:  # the thread has ended
             return True
 
-    deadline = time.monotonic() + 60
-    while not all(map(is_stopped, Path(f"/proc/{pid}/task").iterdir())):
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
+    tasks = Path(f"/proc/{pid}/task")
+    wait_until(lambda: all(map(is_stopped, tasks.iterdir())), pause_seconds=0.002)
 
 
 class Machines:
@@ -77,12 +77,12 @@ class Machines:
             for node_id in range(1, brokers + 1)
         }
 
-    def produce(self, prefix: str = "k", per_second: int = 2_000) -> SteadyProducer:
+    def produce(self, round_number: int = 0, per_second: int = 2_000) -> SteadyProducer:
         """Load of batches that fit into the small segments also after an outage."""
         return SteadyProducer(
             self.cluster.bootstrap,
             TOPIC,
-            prefix=prefix,
+            first_key=round_number * KEYS,
             per_second=per_second,
             batch_bytes=10_000,
         )
@@ -125,8 +125,7 @@ class Machines:
 
     def let_it_run(self, producer: SteadyProducer) -> None:
         """Until something is acknowledged, and a random while longer."""
-        waited = producer.wait_acknowledged_after(time.monotonic(), 60)
-        assert waited is not None, producer.ledger.failed[-3:]
+        producer.wait_acknowledged_after(time.monotonic())
         time.sleep(self.rng.uniform(0.0, 2.0))
 
     def log_bytes(self, node_id: int) -> list[bytes]:
@@ -215,15 +214,15 @@ def test_all_lose_their_power_and_what_is_left_is_a_prefix(machines: MakeMachine
     places: Places = {}
     for number in range(4):
         # A producer of its own for each round: one that goes on after a loss has a gap.
-        with them.produce(f"round{number}-") as producer:
+        with them.produce(number) as producer:
             them.let_it_run(producer)
             them.cut(*them.disks)
             ledger = producer.abandon()
         them.cluster.start_all()
         them.cluster.wait_in_sync(TOPIC)
         found = them.read()
-        kept = check_prefix({**places, **ledger.places}, found)
-        lost = len(ledger.acknowledged) - len(kept & ledger.acknowledged.keys())
+        kept = check_prefix({**places, **acknowledged_places(ledger)}, found)
+        lost = len(ledger.acknowledged - kept)
         print(f"all three, cut {number}: {len(ledger.acknowledged)} acknowledged, {lost} lost")
         places = places_in(found)
     them.check_replicas()
@@ -233,10 +232,10 @@ def test_a_log_that_lost_its_power_is_a_prefix_byte_by_byte(machines: MakeMachin
     them = machines(1)
     them.make_topic(SMALL_SEGMENTS)
     for number in range(6):
-        with them.produce(f"round{number}-", per_second=4_000) as producer:
+        with them.produce(number, per_second=4_000) as producer:
             them.let_it_run(producer)
             them.cluster.pause(1)  # in the middle of whatever it does
-            time.sleep(0.2)
+            wait_stopped(them.cluster.pid(1))
             written = them.log_bytes(1)
             them.cut(1)
             producer.abandon()
@@ -252,15 +251,20 @@ def test_a_log_that_lost_its_power_is_a_prefix_byte_by_byte(machines: MakeMachin
         check_prefix({}, them.read())
 
 
+def acknowledged_places(ledger: Ledger) -> Places:
+    known = (ack for ack in ledger.acks if ack.offset != UNKNOWN_OFFSET)
+    return {(ack.partition, ack.offset): ack.identity for ack in known}
+
+
 def places_in(found: Found) -> Places:
     return {
-        (partition, offset): (key, number)
+        (partition, offset): identity_of(int(key), number)
         for partition, records in found.items()
         for offset, key, number in records
     }
 
 
-def check_prefix(written: Places, found: Found) -> set[tuple[str, int]]:
+def check_prefix(written: Places, found: Found) -> set[int]:
     """What was found is a prefix of what was written, of whose places some are known."""
     for records in found.values():
         assert [offset for offset, _, _ in records] == list(range(len(records)))

@@ -14,11 +14,16 @@ from ottla.core.acls import Acl, AclPermission, Operation, PatternType, Resource
 from ottla.core.backup import RestoreRequest
 from ottla.core.errors import ProtocolError
 from ottla.testing import Cluster
-from tests.support.operating import log_directory, until
+from tests.support.operating import log_directory
 from tests.support.restores import committed_records, restore
+from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.scenario, pytest.mark.long]
+pytestmark = pytest.mark.scenario
 
+LONG_SESSIONS = {
+    "group.consumer.session.timeout.ms": 600_000,
+    "group.consumer.max.session.timeout.ms": 600_000,
+}
 RECORDS = 6_000
 PARTITIONS = [("large", index) for index in range(3)]
 
@@ -41,10 +46,10 @@ def test_replicas_that_are_killed_or_stalled_in_a_download_end_with_equal_logs(
     with Cluster(3, archive=tmp_path, settings=settings) as new, Admin(new.bootstrap) as admin:
         with new.fill_disk(3):
             admin.restore(RestoreRequest(is_download=True))
-            until(lambda: [*log_directory(new, 1).glob("large-*")])
+            wait_until(lambda: [*log_directory(new, seconds_max=1).glob("large-*")])
             new.kill(1)
             new.start(1)
-            until(lambda: "cannot restore large-" in new.log(3))
+            wait_until(lambda: "cannot restore large-" in new.log(3))
             with Producer(new.bootstrap) as producer:  # the partitions serve without broker 3
                 for _, index in PARTITIONS:
                     producer.send("large", b"", b"%d" % (RECORDS + index), partition=index)
@@ -54,7 +59,7 @@ def test_replicas_that_are_killed_or_stalled_in_a_download_end_with_equal_logs(
         assert sorted(keys) == [*range(RECORDS + 3)]
         for _, index in PARTITIONS:
             assert len({batches_of(new, node_id, index) for node_id in new.node_ids}) == 1
-        until(lambda: not [*new.directory.rglob("*-seeding-delete")])
+        wait_until(lambda: not [*new.directory.rglob("*-seeding-delete")])
 
 
 def test_users_rights_and_groups_survive_two_restores_in_a_row(tmp_path: Path) -> None:
@@ -74,7 +79,7 @@ def test_users_rights_and_groups_survive_two_restores_in_a_row(tmp_path: Path) -
     writes = ResourceType.TOPIC, PatternType.LITERAL, "jobs", "User:alice", "*", Operation.WRITE
     source_id = None
     for generation in range(3):
-        cluster = Cluster(1, archive=tmp_path, secure=True)
+        cluster = Cluster(1, archive=tmp_path, secure=True, settings=LONG_SESSIONS)
         with cluster, Admin(cluster.bootstrap, security=cluster.security) as admin:
             if source_id is None:
                 admin.create_topic("jobs")
@@ -95,12 +100,12 @@ def test_users_rights_and_groups_survive_two_restores_in_a_row(tmp_path: Path) -
                 cluster.bootstrap, group="workers", security=cluster.security
             ) as worker:
                 worker.subscribe(["jobs"])
-                (job,) = until(lambda: worker.poll(0.2))
+                (job,) = wait_until(lambda: worker.poll(0.2))
                 assert job.value == b"%d" % generation
                 worker.accept(job)
-            consumer = member(cluster)  # the old member's session would last 45 s
+            consumer = member(cluster)  # the old member's session would outlast the wait
             try:
-                message = until(lambda: consumer.poll(0.2), 30)  # noqa: B023
+                message = wait_until(lambda: consumer.poll(0.2))  # noqa: B023
                 assert message.value() == b"%d" % generation
                 consumer.commit(message, asynchronous=False)
                 if generation < 2:

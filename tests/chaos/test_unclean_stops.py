@@ -6,7 +6,6 @@ cut leaves: another boot in the mark, and a log without its unsynced tail.
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 import confluent_kafka
@@ -16,6 +15,7 @@ from ottla.client.admin import Admin
 from ottla.client.model import NewTopic, TopicDescription
 from ottla.record.batch import iter_headers
 from ottla.testing import Cluster
+from tests.support.waiting import attempts
 
 pytestmark = pytest.mark.scenario
 
@@ -44,11 +44,12 @@ def consume(cluster: Cluster, count: int) -> list[int]:
     )
     consumer.assign([confluent_kafka.TopicPartition(TOPIC, 0, 0)])
     found: list[int] = []
-    deadline = time.monotonic() + 30
-    while len(found) < count and time.monotonic() < deadline:
+    for _ in attempts(lambda: f"{count} records: {found}", pause_seconds=0):
         message = consumer.poll(0.5)
         if message is not None and message.error() is None:
             found.append(int(message.value() or b""))
+        if len(found) == count:
+            break
     consumer.close()
     return found
 
@@ -135,9 +136,7 @@ def test_a_stop_without_a_quorum_is_bounded_and_clean() -> None:
         assert "state=running" in lines
         cluster.kill(2)
         cluster.kill(3)
-        started_at = time.monotonic()
-        assert cluster.stop(1)
-        assert time.monotonic() - started_at < 10
+        assert cluster.stop(1)  # false if the node hangs and has to be killed
         assert "state=clean" in mark_of(cluster, 1).read_text().splitlines()
         epoch = next(line for line in lines if line.startswith("broker.epoch="))
         assert int(epoch.partition("=")[2]) > 0

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from confluent_kafka import KafkaException
@@ -14,13 +13,14 @@ from confluent_kafka import KafkaException
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic
 from tests.chaos.checker import Kind, check_topic
-from tests.chaos.clients import Producer, Reader, read_to_the_end, wait_read
+from tests.chaos.clients import Producer, Reader, campaign_settings, read_to_the_end, wait_read
 from tests.chaos.damage.files import intact_records
 from tests.chaos.damage.machines import Machines
 from tests.chaos.damage.results import MODES, Result
 from tests.chaos.history import Place, TopicHistory
 from tests.chaos.replicas import compare
 from tests.chaos.scene import Scene
+from tests.support.waiting import wait_until
 
 PARTITIONS = 2
 PER_SECOND = 40.0
@@ -28,15 +28,6 @@ WAIT_SECONDS_MAX = 60.0
 SHOWN_MAX = 3
 _SMALL_FILES = {"segment.bytes": "1200", "index.interval.bytes": "256", "file.delete.delay.ms": "0"}
 _TRUNCATION = re.compile(r"(\S+)-(\d+): (?:truncating from \d+ to |the log \[)(\d+)")
-
-
-def wait(what: str, problems: Callable[[], object]) -> None:
-    """Wait until `problems` returns nothing. Raises TimeoutError."""
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while found := problems():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"not within {WAIT_SECONDS_MAX:.0f} s: {what}: {found}")
-        time.sleep(0.15)
 
 
 class Load:
@@ -66,7 +57,11 @@ class Load:
         )
         connect = cluster.client_config
         self._producers = [
-            Producer({**connect, "batch.size": "1000"}, topic, first_key=0, per_second=PER_SECOND)
+            Producer(
+                campaign_settings({**connect, "batch.size": "1000"}, topic),
+                topic,
+                per_second=PER_SECOND,
+            )
             for topic in by_name.values()
         ]
         reader = Reader("reader", {**connect, "check.crcs": "true"}, by_name)
@@ -81,15 +76,17 @@ class Load:
     def wait_written(self) -> None:
         """Wait until every partition has acknowledged new records."""
         marks = [producer.mark() for producer in self._producers]
-        wait("writes", lambda: not all(mark() for mark in marks))
+        wait_until(lambda: all(mark() for mark in marks), "writes")
 
     def wait_whole(self) -> None:
-        wait("all in sync", Scene(self._cluster, {}).problems)
+        problems = Scene(self._cluster, {}).problems
+        wait_until(lambda: not problems(), lambda: f"all in sync: {problems()}", pause_seconds=0.15)
 
     def assign(self, replicas: Sequence[int]) -> None:
         """Give all partitions these replicas, and elect the first one."""
         self._admin.alter_reassignments(dict.fromkeys(self._places, replicas))
-        wait("the move", self._admin.list_reassignments)
+        moves = self._admin.list_reassignments
+        wait_until(lambda: not moves(), lambda: f"the move: {moves()}", pause_seconds=0.15)
         self.wait_whole()
         self._admin.elect_leaders(self._places)
 
@@ -142,7 +139,11 @@ class Load:
             result.lost[mode] = counts[Kind.LOST]
         directories = [folder / "log" for folder in self._cluster.folders.values()]
         partitions = {topic.name: PARTITIONS for topic in self._topics.values()}
-        wait("equal replicas", lambda: [str(found) for found in compare(directories, partitions)])
+        wait_until(
+            lambda: not compare(directories, partitions),
+            lambda: f"equal replicas: {[*map(str, compare(directories, partitions))]}",
+            pause_seconds=0.15,
+        )
         if not result.problems:
             self._admin.delete_topics(list(partitions))
 

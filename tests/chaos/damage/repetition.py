@@ -13,11 +13,12 @@ from aiokafka.errors import KafkaError
 
 from ottla.core.errors import OttlaError
 from tests.chaos.damage import files
-from tests.chaos.damage.load import Load, wait
+from tests.chaos.damage.load import Load
 from tests.chaos.damage.machines import NODES, Machines
 from tests.chaos.damage.plan import Fault, Outage, Plan
 from tests.chaos.damage.results import Result
 from tests.support.mounts import MOUNT_OPTIONS
+from tests.support.waiting import WaitTimeoutError, wait_until
 
 JUMPS_SECONDS = (-3_000, -300, -10, 10, 300, 7_200, 3 * 86_400)
 """Further back, a leader refuses records as too new. Seven days ahead, retention deletes them."""
@@ -61,7 +62,7 @@ class Repetition:
     def _noting_problems(self) -> Iterator[None]:
         try:
             yield
-        except (OttlaError, KafkaError, TimeoutError) as error:
+        except (OttlaError, KafkaError, TimeoutError, WaitTimeoutError) as error:
             self._result.problems.append(repr(error))
 
     def _break(self) -> None:
@@ -82,7 +83,7 @@ class Repetition:
         damage = files.flip if self._plan.fault is Fault.FLIP else files.cut
         folder = self._cluster.folders[self._victim]
         logs = list(self._load.victims_logs().values())
-        wait(f"a {kind}", lambda: not files.choose(folder, logs, kind, random.Random()))
+        wait_until(lambda: files.choose(folder, logs, kind, random.Random()), f"a {kind}")
         with self._outage():
             for path in files.choose(folder, logs, kind, rng):
                 self._result.story.append(damage(path, kind, rng))

@@ -14,6 +14,7 @@ import sys
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import MappingProxyType
@@ -28,6 +29,7 @@ from ottla.testing import Cluster
 from tests.chaos.exactly_once.application import GROUP, INPUT, OUTPUT
 from tests.chaos.exactly_once.checker import Verdict, judge
 from tests.chaos.secure import Security, secure_cluster
+from tests.support.waiting import WaitTimeoutError, attempts
 
 HERE = Path(__file__).parent
 INSTANCES = 2
@@ -212,9 +214,13 @@ def read_output(bootstrap: str) -> list[tuple[bytes, bytes]]:
     consumer = _reader(bootstrap)
     found: list[tuple[bytes, bytes]] = []
     ended: set[int | None] = set()
-    end = time.monotonic() + SETTLE_SECONDS_MAX
-    while len(ended) < PARTITIONS:
-        assert time.monotonic() < end, f"the output could not be read: {len(found)} records"
+    for _ in attempts(
+        lambda: f"the output after {len(found)} records",
+        seconds_max=SETTLE_SECONDS_MAX,
+        pause_seconds=0,
+    ):
+        if len(ended) == PARTITIONS:
+            break
         for message in consumer.consume(500, 0.2):
             error = message.error()
             if error is None:
@@ -284,11 +290,12 @@ def _run(
         cluster.start_all()
         feed.stopping.set()
         feed.join()
-        end = time.monotonic() + SETTLE_SECONDS_MAX
-        with Admin(cluster.bootstrap) as admin:
-            while not is_settled(admin) and time.monotonic() < end:
+        # After a timeout, the checker reports what is missing.
+        with Admin(cluster.bootstrap) as admin, suppress(WaitTimeoutError):
+            for _ in attempts(seconds_max=SETTLE_SECONDS_MAX, pause_seconds=0.2):
+                if is_settled(admin):
+                    break
                 applications.tend()
-                time.sleep(0.2)
         applications.close()
         # What a killed instance left open ends after its time-out, and may come now.
         time.sleep(TRANSACTION_SECONDS + 1)

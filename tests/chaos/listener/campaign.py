@@ -22,9 +22,10 @@ from ottla.core.hashing import coordinator_partition
 from ottla.testing import Cluster
 from tests.chaos.listener.application import Setup
 from tests.chaos.listener.checker import judge
-from tests.chaos.listener.load import PARTITIONS, WAIT_SECONDS_MAX, Load
+from tests.chaos.listener.load import PARTITIONS, Load
 from tests.chaos.listener.processes import Processes
 from tests.chaos.listener.report import Outcome
+from tests.support.waiting import attempts
 
 SIGNALS = ("SIGKILL", "SIGTERM", "SIGSTOP")
 ROLES = ("leader", "group coordinator", "transaction coordinator")
@@ -182,11 +183,12 @@ class _Campaign:
         return sum(self._admin.committed_offsets(load.mode).values()) >= load.sent
 
     def _wait(self, what: str, is_done: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + WAIT_SECONDS_MAX
-        while not is_done():
-            if time.monotonic() > deadline:
-                self._processes.log_stacks()
-                raise AssertionError(f"timed out waiting for {what}; see {self._processes.log}")
+        def describe() -> str:
+            self._processes.log_stacks()
+            return f"{what}; see {self._processes.log}"
+
+        for _ in attempts(describe):
+            if is_done():
+                return
             assert self._cluster.running == self._cluster.node_ids, "a node ended by itself"
-            time.sleep(0.05)
             self._processes.reap()

@@ -15,6 +15,7 @@ import msgspec
 from ottla.client.admin import Admin
 from ottla.dead_letters.failure import read_failure
 from tests.chaos.listener.history import ATTEMPTS, History, Input, Journal, Reply, Stored, Task
+from tests.support.waiting import attempts
 
 PARTITIONS = 6
 KEYS = 120
@@ -118,10 +119,10 @@ class Load:
 
     def _read_all(self, topic: str) -> list[ck.Message]:
         records, ended = [], set()
-        deadline = time.monotonic() + WAIT_SECONDS_MAX
         with closing(self._reader(topic)) as consumer:
-            while len(ended) < PARTITIONS:
-                assert time.monotonic() < deadline, f"timed out reading {topic}"
+            for _ in attempts(f"the end of {topic}", pause_seconds=0):
+                if len(ended) == PARTITIONS:
+                    break
                 for message in consumer.consume(2_000, 0.05):
                     if (error := message.error()) is None:
                         records.append(message)

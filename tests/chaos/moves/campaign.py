@@ -6,6 +6,7 @@ What must hold is said by `Leg.faults` and `Result.faults`; an empty list is a c
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 import subprocess
@@ -13,16 +14,22 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import islice, pairwise
 from pathlib import Path
 
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.testing import Cluster
+from tests.chaos.checker import Kind, Violation, check_acknowledgement_order, check_topic
+from tests.chaos.clients import MESSAGE_TIMEOUT_MS, Producer, read_to_the_end
+from tests.chaos.history import TopicHistory
 from tests.chaos.moves.counted import EVERY_SECONDS, RECEIVED, WINDOW_SECONDS, Counted
-from tests.chaos.moves.load import VALUE, Delivered, Load, missing_or_moved
 from tests.support.shell import OTTLA
+from tests.support.waiting import wait_until
 
 TOPIC = "loaded"
+VALUE_BYTES = 1_000
+PRODUCER = {"enable.idempotence": True, "message.timeout.ms": MESSAGE_TIMEOUT_MS, "linger.ms": 5}
 BROKERS = (1, 2, 3, 4)
 HOME, AWAY = (1, 2, 3), (2, 3, 4)
 DOWN_SECONDS = 2.0
@@ -102,14 +109,15 @@ class Result:
     partitions: int
     bytes_before: int
     legs: list[Leg]
-    delivered: Delivered
-    wrong: list[str]
+    history: TopicHistory
+    filled: int
+    """How many records were acknowledged before the steady load began."""
+    violations: list[Violation]
     seconds: float
 
     def faults(self) -> list[str]:
         found = [fault for leg in self.legs for fault in leg.faults()]
-        found += self.delivered.failures[:10] + self.delivered.out_of_order[:10] + self.wrong[:10]
-        return found
+        return found + [str(violation) for violation in self.violations[:30]]
 
 
 def run(
@@ -122,8 +130,17 @@ def run(
             admin.create_topic(TOPIC, partitions=partitions, replication_factor=3)
         folder = Path(cluster.directory)
         _apply(cluster, _plan(cluster, folder, HOME))
-        load = Load(cluster.bootstrap, TOPIC, partitions, per_second)
+        history = TopicHistory(TOPIC, partitions, once=True)
+        load = Producer(
+            {"bootstrap.servers": cluster.bootstrap, **PRODUCER},
+            history,
+            per_second=per_second,
+            keys=partitions,
+            key_is_partition=True,
+            value_bytes=VALUE_BYTES,
+        )
         load.fill(records)
+        filled = len(history.acks)
         before = _size(cluster, HOME[0])
         say(f"{before / 1e6:.0f} MB in {partitions} partitions; the load begins")
         load.start()
@@ -132,11 +149,12 @@ def run(
             leg = Leg(name, rate, takes, killed)
             legs.append(leg)
             _move(cluster, folder, leg, home, say)
-        load.stop()
+        load.finish()
         say("the load has ended; everything is read")
-        wrong = missing_or_moved(cluster.bootstrap, TOPIC, load.delivered.acknowledged)
+        final = asyncio.run(read_to_the_end(cluster.bootstrap, TOPIC))
+        violations = [*check_topic(history, final), *check_acknowledgement_order(history)]
         spent_s = time.monotonic() - began_s
-        return Result(partitions, before, legs, load.delivered, wrong, spent_s)
+        return Result(partitions, before, legs, history, filled, violations, spent_s)
 
 
 def _move(
@@ -160,12 +178,12 @@ def _move(
         reader = threading.Thread(target=_note_lines, args=(applying, shown), daemon=True)
         reader.start()
         try:
-            deadline = began_s + LEG_SECONDS_MAX
-            while (
-                counted.of(leg.takes, "follower") < KILLED_AT * expected and applying.poll() is None
-            ):
-                assert time.monotonic() < deadline, "it does not come to be killed"
-                time.sleep(0.05)
+            enough = KILLED_AT * expected
+            wait_until(
+                lambda: counted.of(leg.takes, "follower") >= enough or applying.poll() is not None,
+                "the moment of the kill",
+                seconds_max=LEG_SECONDS_MAX,
+            )
             counted.look([leg.killed])  # its counts go with it
             cluster.kill(leg.killed)
             say(f"{leg.name}: broker {leg.killed} was killed")
@@ -174,7 +192,7 @@ def _move(
             applying.wait(LEG_SECONDS_MAX)
         finally:
             applying.kill()
-        reader.join(5)
+        reader.join(LEG_SECONDS_MAX)
         leg.seconds = time.monotonic() - began_s
         assert applying.stdout is not None
         output = applying.stdout.read()
@@ -299,7 +317,12 @@ def table(result: Result) -> str:
         "largest error of a progress line, MB",
         lambda leg: f"{leg.worst_progress / megabyte:.1f}",
     )
-    delivered = result.delivered
+    history = result.history
+    steady = list(islice(history.acks, result.filled, None))
+    # A gap counts only while a record waits for its acknowledgement.
+    gap_s = max((min(b.at - a.at, b.latency_seconds) for a, b in pairwise(steady)), default=0.0)
+    slowest_s = max((ack.latency_seconds for ack in steady), default=0.0)
+    wrong = sum(violation.kind is not Kind.GIVEN_UP for violation in result.violations)
     faults = result.faults()
     return "\n".join(
         [
@@ -307,11 +330,11 @@ def table(result: Result) -> str:
             "",
             f"Before the first move, the {result.partitions} partitions had "
             f"{result.bytes_before / megabyte:.0f} MB. Producers sent "
-            f"{sum(delivered.acknowledged):,} acknowledged records of {len(VALUE):,} bytes with "
-            f"acks=all; {len(delivered.failures)} sends failed. {len(result.wrong)} records were "
+            f"{len(history.acks):,} acknowledged records of {VALUE_BYTES:,} bytes with "
+            f"acks=all; {len(history.failed)} sends failed. {wrong} records were "
             f"missing, repeated or out of order. The longest time without an acknowledgement was "
-            f"{delivered.longest_gap_s:.1f} s, and the slowest record took "
-            f"{delivered.slowest_s:.1f} s. The campaign took {result.seconds:.0f} s.",
+            f"{gap_s:.1f} s, and the slowest record took "
+            f"{slowest_s:.1f} s. The campaign took {result.seconds:.0f} s.",
             "",
             *([f"- {fault}" for fault in faults] or ["All checks passed."]),
         ]

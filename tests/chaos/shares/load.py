@@ -13,6 +13,7 @@ import sys
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from ottla.client.admin import Admin
@@ -25,6 +26,7 @@ from tests.chaos.shares.checker import Account, check_shares, progress
 from tests.chaos.shares.history import Action, Delivery, Job, Period, ShareHistory
 from tests.chaos.shares.workers import Program, Worker, configure_group
 from tests.conformance.clients.confluent_kafka import client, shares
+from tests.support.waiting import WaitTimeoutError, attempts
 
 SHARE_GROUP = "chaos-workers"
 SHARE_TOPIC = "once-3"
@@ -106,17 +108,14 @@ class ShareLoad:
         """Wait until the group's start offsets reach the end of the topic, or return why not."""
         self._end_mishaps()
         ends = {index: records[-1][0] + 1 for index, records in final.items() if records}
-        deadline = time.monotonic() + seconds_max
-        with Admin(self._bootstrap) as admin:
-            while True:
+        with Admin(self._bootstrap) as admin, suppress(WaitTimeoutError):
+            for _ in attempts(seconds_max=seconds_max, pause_seconds=0.2):
                 self._check_workers()
                 offsets = admin.share_offsets(SHARE_GROUP)
                 starts = {index: each.start_offset for (_, index), each in offsets.items()}
                 if starts == ends:
                     return None
-                if time.monotonic() > deadline:
-                    return f"the share group starts at {starts}, but its topic ends at {ends}"
-                time.sleep(0.2)
+        return f"the share group starts at {starts}, but its topic ends at {ends}"
 
     def close(self) -> None:
         self._end_mishaps()

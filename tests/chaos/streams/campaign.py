@@ -20,10 +20,10 @@ from tests.chaos.exactly_once.application import GROUP, INPUT
 from tests.chaos.exactly_once.campaign import PARTITIONS, Input, create_topics, read_output
 from tests.chaos.streams.checker import differences
 from tests.chaos.streams.instance import HEARTBEAT_MS, SESSION_MS, Instance, compile_application
+from tests.support.waiting import attempts
 
 PROTOCOLS = ("streams", "classic")
 TASKS = 2 * PARTITIONS
-WAIT_SECONDS_MAX = 90.0
 _COORDINATOR_PARTITIONS = 3
 _SETTINGS = {
     "offsets.topic.num.partitions": _COORDINATOR_PARTITIONS,
@@ -107,11 +107,11 @@ class Campaign:
         return sum(offsets.get((INPUT, index), 0) for index in range(PARTITIONS))
 
     def _wait(self, what: str, is_done: Callable[[], bool]) -> None:
-        end = time.monotonic() + WAIT_SECONDS_MAX
-        while not is_done():
-            states = [instance.state() for instance in self.running]
-            assert time.monotonic() < end, f"waited in vain for {what}: {states}, {self.events}"
-            time.sleep(0.2)
+        states: list[object] = []
+        for _ in attempts(lambda: f"{what}: {states}, {self.events}", pause_seconds=0.2):
+            if is_done():
+                return
+            states[:] = [instance.state() for instance in self.running]
 
 
 @contextmanager

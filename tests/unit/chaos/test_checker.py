@@ -6,7 +6,13 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.chaos.checker import Kind, Violation, check_group, check_topic
+from tests.chaos.checker import (
+    Kind,
+    Violation,
+    check_acknowledgement_order,
+    check_group,
+    check_topic,
+)
 from tests.chaos.history import (
     UNKNOWN_OFFSET,
     Ack,
@@ -18,6 +24,7 @@ from tests.chaos.history import (
     identity_of,
     key_and_number,
 )
+from tests.support.ledger import account
 
 KEY = 7
 PLACE = ("topic", 0)
@@ -107,6 +114,27 @@ def test_twice_and_out_of_order_count_where_the_producer_is_idempotent() -> None
         acknowledged = 5 if final is twice else 2
         topic = see_all(history(once=False, acknowledged=acknowledged), final)
         assert check_topic(topic, final) == []
+
+
+def test_acknowledgements_out_of_order_are_found() -> None:
+    topic = history(acknowledged=3)
+    assert not [*check_acknowledgement_order(topic)]
+    topic.acks.note(Ack(message(4), 0, 4, at=9.0))
+    assert kinds([*check_acknowledgement_order(topic)]) == {Kind.REORDERED}
+
+
+def test_a_ledger_that_allows_duplicates_still_finds_loss_and_reordering() -> None:
+    def check(*numbers: int, once: bool) -> None:
+        topic = see_all(history(acknowledged=2), log(*numbers))
+        account(topic, {0: [(at, str(KEY), n) for at, n in enumerate(numbers)]}, once=once)
+
+    check(0, 1, 0, 2, once=False)
+    with pytest.raises(AssertionError, match="duplicated"):
+        check(0, 1, 0, 2, once=True)
+    with pytest.raises(AssertionError, match="lost"):
+        check(0, once=False)
+    with pytest.raises(AssertionError, match="reordered"):
+        check(0, 1, 3, 2, once=False)
 
 
 def test_a_phantom_read_is_gone_or_another() -> None:
