@@ -34,8 +34,9 @@ import confluent_kafka
 from ottla.client import Admin, Producer
 from ottla.client.model import NewTopic
 from ottla.testing import Cluster
-from tests.benchmark.many_partitions import wait_until
+from tests.benchmark.many_partitions import SECONDS_MAX
 from tests.support import web
+from tests.support.waiting import wait_until
 
 GROUPS = 1_000
 TOPICS = {"wide": 5_000, **{f"topic-{number}": 10 for number in range(500)}}
@@ -92,7 +93,11 @@ def fill(cluster: Cluster) -> None:
         for node_id in cluster.node_ids:
             with web.client(cluster, node_id) as http:
                 wanted = f"\nottla_logs {sum(TOPICS.values())}"
-                wait_until(lambda: wanted in http.get("/metrics").text, 2)  # noqa: B023
+                wait_until(
+                    lambda wanted=wanted, http=http: wanted in http.get("/metrics").text,
+                    seconds_max=SECONDS_MAX,
+                    pause_seconds=2,
+                )
         for number in range(GROUPS):
             offsets = {(f"topic-{number % 500}", index): 0 for index in range(10)}
             admin.set_offsets(f"group-{number}", offsets)

@@ -15,7 +15,6 @@ import argparse
 import os
 import time
 import urllib.request
-from collections.abc import Callable
 
 from confluent_kafka import Producer
 
@@ -25,6 +24,7 @@ from ottla.client.admin import Admin
 from ottla.client.model import NewTopic, OffsetSpec
 from ottla.testing import Cluster
 from tests.benchmark.measure import Brokers
+from tests.support.waiting import wait_until
 
 REPLICAS = 3
 WINDOW_SECONDS = 5.0
@@ -34,14 +34,6 @@ SECONDS_MAX = 600.0
 
 def show(name: str, value: float, unit: str) -> None:
     print(f"{name:<62}{value:>9.3f} {unit}", flush=True)
-
-
-def wait_until(is_done: Callable[[], bool], pause_seconds: float) -> None:
-    deadline = time.monotonic() + SECONDS_MAX
-    while not is_done():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"the cluster did not finish in {SECONDS_MAX} s")
-        time.sleep(pause_seconds)
 
 
 class Run:
@@ -69,7 +61,7 @@ class Run:
         with Admin(self._cluster.bootstrap, timeout_seconds=SECONDS_MAX) as admin:
             admin.create_topics([NewTopic(*topic, REPLICAS) for topic in self._topics.items()])
         show("create: response", time.monotonic() - began, "s")
-        wait_until(self._has_all_folders, 0.2)
+        wait_until(self._has_all_folders, seconds_max=SECONDS_MAX, pause_seconds=0.2)
         show("create: every replica has its log", time.monotonic() - began, "s")
         show("create: CPU per replica (aim 0.5)", self._cost_ms(began, cpu), "ms")
         grown = sum(self._brokers.resident_megabytes()) - megabytes
@@ -109,7 +101,7 @@ class Run:
 
             began = time.monotonic()
             cluster.kill(victim)
-            wait_until(lambda: are_led(last), 0.05)
+            wait_until(lambda: are_led(last), seconds_max=SECONDS_MAX, pause_seconds=0.05)
             show("kill -9: every partition has a leader", time.monotonic() - began, "s")
             admin.list_offsets({(last, index): OffsetSpec.LATEST for index in range(count)})
             show("kill -9: the leaders of the last topic serve", time.monotonic() - began, "s")
@@ -119,7 +111,7 @@ class Run:
                 raise RuntimeError("a partition has no leader")
         began, cpu = time.monotonic(), self._brokers.cpu_seconds()
         cluster.start(victim, wait=False)
-        wait_until(lambda: self._is_ready(victim), 0.2)
+        wait_until(lambda: self._is_ready(victim), seconds_max=SECONDS_MAX, pause_seconds=0.2)
         show("return: from the start until in every ISR (aim 5)", time.monotonic() - began, "s")
         show("return: CPU until then", self._brokers.cpu_seconds() - cpu, "s")
         self._show_stall()

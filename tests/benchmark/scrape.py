@@ -11,6 +11,7 @@ from ottla.testing import Cluster
 from tests.benchmark.measure import Measure
 from tests.support.commits import commit_offsets
 from tests.support.topics import create_topic
+from tests.support.waiting import wait_until
 
 PARTITIONS = 1_000
 _COMMIT_SECONDS_MAX = 120.0
@@ -56,11 +57,12 @@ def scrape(measures: list[Measure], tries: int) -> None:
 
 def _until_all_logs_are_open(address: str) -> None:
     """A partition has series once its log is open."""
-    deadline = time.monotonic() + _OPEN_SECONDS_MAX
-    while _page(address)["ottla_logs"] < PARTITIONS:
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"not all logs are open after {_OPEN_SECONDS_MAX:.0f} s")
-        time.sleep(0.2)
+    wait_until(
+        lambda: _page(address)["ottla_logs"] >= PARTITIONS,
+        "all logs to be open",
+        seconds_max=_OPEN_SECONDS_MAX,
+        pause_seconds=0.2,
+    )
 
 
 def _page(address: str) -> dict[str, float]:

@@ -31,7 +31,8 @@ from tests.benchmark.compare.open_loop import quantile
 from tests.benchmark.compare.render import figure, table
 from tests.benchmark.compare.samples import Measure
 from tests.benchmark.compare.session import QUIET, Session, create_topics
-from tests.benchmark.compare.system import PARTITIONS, until
+from tests.benchmark.compare.system import PARTITIONS
+from tests.support.waiting import attempts
 
 RATE = 200
 SECONDS = 6.0
@@ -186,7 +187,9 @@ class Neighbourhood:
         neighbour = context.Process(target=_work, args=arguments)
         neighbour.start()
         try:
-            for _ in until(_SECONDS_MAX, f"the neighbour '{name}' has completed nothing"):
+            for _ in attempts(
+                f"progress of the neighbour '{name}'", seconds_max=_SECONDS_MAX, pause_seconds=0.02
+            ):
                 if total.value > 0 or not neighbour.is_alive():
                     break
             time.sleep(_SETTLING_SECONDS)

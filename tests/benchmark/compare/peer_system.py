@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.benchmark.compare.samples import PEER
-from tests.benchmark.compare.system import NODES, System, until
+from tests.benchmark.compare.system import NODES, System
+from tests.support.waiting import attempts
 
 NODE = "{node}"
 _SECONDS_MAX = 120.0
@@ -85,7 +86,9 @@ class PeerSystem(System):
         """Also wait for the first listener, so that a wrong command fails with its output."""
         for node_id in NODES if NODE in self._peer.start else NODES[:1]:
             self.spawn(node_id)
-        for _ in until(_SECONDS_MAX, f"nothing listens at {self.bootstrap}"):
+        for _ in attempts(
+            f"a listener at {self.bootstrap}", seconds_max=_SECONDS_MAX, pause_seconds=0.02
+        ):
             for node_id in self._processes:
                 self.pid(node_id)
             if self._listening():
@@ -125,7 +128,11 @@ class PeerSystem(System):
     def kill_all(self) -> None:
         for node_id in list(self._processes):
             self.kill(node_id)
-        for _ in until(_SECONDS_MAX, "the peer needs a PEER_STOP that ends it: it still listens"):
+        for _ in attempts(
+            "the peer to stop listening; it needs a PEER_STOP that ends it",
+            seconds_max=_SECONDS_MAX,
+            pause_seconds=0.02,
+        ):
             if not self._listening():
                 return
 

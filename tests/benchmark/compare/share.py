@@ -29,7 +29,8 @@ from tests.benchmark.compare.kafka_system import class_path
 from tests.benchmark.compare.open_loop import quantile
 from tests.benchmark.compare.samples import COMPILER_CORES_MAX, Measure
 from tests.benchmark.compare.session import QUIET, Session, cores_from_now
-from tests.benchmark.compare.system import NODES, until
+from tests.benchmark.compare.system import NODES
+from tests.support.waiting import attempts
 
 CONSUMERS = 10
 SIZE = 1_000
@@ -58,7 +59,9 @@ def run(session: Session) -> None:
     topic = session.new_topic()
     _configure_group(session.bootstrap, topic)
     with _clients(session.bootstrap, topic) as load:
-        for _ in until(_PATIENCE_SECONDS, "some consumers receive no records"):
+        for _ in attempts(
+            "records at every consumer", seconds_max=_PATIENCE_SECONDS, pause_seconds=0.02
+        ):
             if load(f"steady {RATE} {RATE} {RATE}")["consumers"] == CONSUMERS:
                 break
         _check_state_topic(session)

@@ -10,7 +10,8 @@ from confluent_kafka.cimpl import NewTopic
 
 from tests.benchmark.compare.samples import Measure
 from tests.benchmark.compare.session import QUIET, Session, acknowledged_everywhere
-from tests.benchmark.compare.system import NODES, PARTITIONS, System, until
+from tests.benchmark.compare.system import NODES, PARTITIONS, System
+from tests.support.waiting import attempts
 
 START = Measure(
     "start/first-acknowledged",
@@ -49,7 +50,7 @@ def create_first_topic(bootstrap: str, topic: str) -> None:
     """
     eager = {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 50}
     admin = AdminClient({"bootstrap.servers": bootstrap, **eager, **QUIET})
-    for _ in until(_SECONDS_MAX, "no topic with three replicas can be created"):
+    for _ in attempts("a topic with three replicas", seconds_max=_SECONDS_MAX, pause_seconds=0.02):
         try:
             cluster = admin.list_topics(timeout=1)
             if len(cluster.brokers) >= len(NODES) and cluster.controller_id in cluster.brokers:

@@ -21,7 +21,7 @@ from tests.benchmark.compare.perf_tools import MB
 from tests.benchmark.compare.samples import Measure, Results
 from tests.benchmark.compare.session import GB, Session
 from tests.benchmark.compare.sustained_load import CLOSED_LOOP, LATE_MS_MAX, PAUSED, SIZE, Counters
-from tests.benchmark.compare.system import until
+from tests.support.waiting import attempts
 
 MINUTES = 20.0
 SHARE_OF_PEAK = 0.8
@@ -77,7 +77,9 @@ def run(session: Session, minutes: float = MINUTES, mb_per_second: float | None 
     with sustained_load.running(session.bootstrap, topic) as (counters, check):
         watch = _Watch(session, counters, check)
         counters.rate = CLOSED_LOOP
-        for _ in until(_DRAIN_SECONDS_MAX, "no record has reached the tail reader"):
+        for _ in attempts(
+            "a record at the tail reader", seconds_max=_DRAIN_SECONDS_MAX, pause_seconds=0.02
+        ):
             check()
             if counters.received:
                 break

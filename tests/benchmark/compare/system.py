@@ -8,21 +8,20 @@ from __future__ import annotations
 
 import contextlib
 import os
-import time
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from ottla.client.admin import Admin
 from ottla.client.model import PartitionDescription
-from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.errors import ErrorCode, ProtocolError
+from tests.support.waiting import attempts
 
 NODES = (1, 2, 3)
 PARTITIONS = 3
 """Of a topic, unless a measure is about their number: each node leads one."""
 NODE_SETTINGS = {"log.retention.check.interval.ms": 5_000, "log.segment.delete.delay.ms": 1_000}
 """Of both systems. With the defaults of minutes, the loads would fill a disk."""
-_POLL_SECONDS = 0.02
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
@@ -111,7 +110,9 @@ class System(ABC):
     def leaders(self, topic: str, seconds_max: float = 60.0) -> list[int]:
         """The leader of each partition; waits until each has one."""
         with self._admin() as admin:
-            for _ in until(seconds_max, f"{topic} has partitions without a leader"):
+            for _ in attempts(
+                f"all leaders of {topic}", seconds_max=seconds_max, pause_seconds=0.02
+            ):
                 partitions = _partitions(admin, topic)
                 found = {p.index: p.leader_id for p in partitions if p.leader_id is not None}
                 if found and len(found) == len(partitions):
@@ -125,7 +126,7 @@ class System(ABC):
 
     def wait_in_sync(self, topic: str, seconds_max: float = 120.0) -> None:
         with self._admin() as admin:
-            for _ in until(seconds_max, f"{topic} has replicas that are not in sync"):
+            for _ in attempts(f"full ISRs of {topic}", seconds_max=seconds_max, pause_seconds=0.02):
                 partitions = _partitions(admin, topic)
                 if partitions and all(set(p.isr) == set(p.replicas) for p in partitions):
                     return
@@ -166,11 +167,3 @@ def _family(pid: int) -> list[int]:
             for child in (task / "children").read_text().split():
                 found += _family(int(child))
     return found
-
-
-def until(seconds_max: float, otherwise: str) -> Iterator[None]:
-    deadline = time.monotonic() + seconds_max
-    while time.monotonic() < deadline:
-        yield
-        time.sleep(_POLL_SECONDS)
-    raise OttlaError(f"{otherwise} after {seconds_max:.0f} s")

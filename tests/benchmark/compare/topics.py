@@ -11,6 +11,7 @@ from confluent_kafka.cimpl import NewTopic
 
 from tests.benchmark.compare.samples import Measure
 from tests.benchmark.compare.session import QUIET, Session, create_topics
+from tests.support.waiting import wait_until
 
 NUMBER = 1_000
 _A_REQUEST = 100
@@ -29,7 +30,7 @@ def run(session: Session) -> None:
     began = time.monotonic()
     for part in _parts(names):
         create_topics(session.bootstrap, [NewTopic(name, 1, 3) for name in part])
-    _wait(admin, lambda cluster: _led(cluster) == number, "made")
+    _wait_for_topics(admin, lambda cluster: _led(cluster) == number, "made")
     title = f"{number:,} topics (RF 3) created, each with a leader"
     note("made", title, "s", time.monotonic() - began)
     for megabytes in session.system.resident_mib():
@@ -39,7 +40,7 @@ def run(session: Session) -> None:
     for part in _parts(names):
         for future in admin.delete_topics(part, request_timeout=60).values():
             future.result(60)
-    _wait(admin, lambda cluster: not any(_ours(cluster)), "deleted")
+    _wait_for_topics(admin, lambda cluster: not any(_ours(cluster)), "deleted")
     note("deleted", f"{number:,} topics deleted", "s", time.monotonic() - began)
 
 
@@ -60,9 +61,11 @@ def _led(cluster: ClusterMetadata) -> int:
     )
 
 
-def _wait(admin: AdminClient, is_so: Callable[[ClusterMetadata], bool], what: str) -> None:
-    deadline = time.monotonic() + _SECONDS_MAX
-    while not is_so(admin.list_topics(timeout=30)):
-        if time.monotonic() > deadline:
-            raise RuntimeError(f"the topics were not {what} within {_SECONDS_MAX:.0f} s")
-        time.sleep(0.05)
+def _wait_for_topics(
+    admin: AdminClient, is_so: Callable[[ClusterMetadata], bool], what: str
+) -> None:
+    wait_until(
+        lambda: is_so(admin.list_topics(timeout=30)),
+        f"the topics to be {what}",
+        seconds_max=_SECONDS_MAX,
+    )

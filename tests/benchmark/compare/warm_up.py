@@ -17,6 +17,7 @@ from tests.benchmark.compare.raw_load import RawLoad, Target
 from tests.benchmark.compare.samples import COMPILER_CORES_MAX
 from tests.benchmark.compare.session import Session, cores_from_now
 from tests.benchmark.compare.system import PARTITIONS, System
+from tests.support.waiting import WaitTimeoutError
 
 _SHARE_OF_BUDGET = 0.7  # the rest is for repeating measures
 _SIZE, _COUNT = 1_000, 20_000
@@ -47,7 +48,7 @@ def _attempt(load: Callable[[Session], None], session: Session) -> bool:
     """A cold JVM can be too slow for a load. That is a reason to go on warming it up."""
     try:
         load(session)
-    except (RuntimeError, TimeoutError, subprocess.SubprocessError) as error:
+    except (RuntimeError, TimeoutError, WaitTimeoutError, subprocess.SubprocessError) as error:
         print(f"  {session.system.name:6} a load of the warm-up failed: {error!r:.200}", flush=True)
         return False
     return True

@@ -4,7 +4,6 @@ import gc
 import multiprocessing
 import threading
 import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from multiprocessing.connection import Connection
 
@@ -14,6 +13,7 @@ from ottla.client.admin import Admin
 from ottla.client.model import OffsetSpec
 from tests.benchmark.listener.programs import Program
 from tests.benchmark.listener.work import INPUT, KEYS, PARTITIONS, Job, order_record
+from tests.support.waiting import wait_until
 
 RECORDS = 2_000_000
 WARM_UP_SECONDS = 0.2
@@ -57,9 +57,11 @@ def measure(admin: Admin, program: Program, job: Job) -> Sample:
         assert results.poll(_WAIT_SECONDS_MAX), f"{program.name} handles no records"
         sample, handled = results.recv()
         if program.is_at_least_once:
-            _wait(
-                f"the commits of {program.name}",
+            wait_until(
                 lambda: sum(admin.committed_offsets(job.group).values()) >= handled,
+                f"the commits of {program.name}",
+                seconds_max=_WAIT_SECONDS_MAX,
+                pause_seconds=0.02,
             )
             assert job.to is None or _stored(admin, job.to) >= handled, "results are missing"
     finally:
@@ -78,7 +80,12 @@ def _run(program: Program, job: Job, results: Connection) -> None:
 
 
 def _watch(job: Job, results: Connection) -> None:
-    _wait("the first records", lambda: job.handled > 2)
+    wait_until(
+        lambda: job.handled > 2,
+        "the first records",
+        seconds_max=_WAIT_SECONDS_MAX,
+        pause_seconds=0.02,
+    )
     time.sleep(WARM_UP_SECONDS)
     first, began_at, cpu_before = job.handled, time.monotonic(), time.process_time()
 
@@ -86,7 +93,7 @@ def _watch(job: Job, results: Connection) -> None:
         is_due = time.monotonic() - began_at >= WINDOW_SECONDS
         return job.handled > (first if is_due else RECORDS - _PREFETCHED_MAX)
 
-    _wait("further records", is_over)
+    wait_until(is_over, "further records", seconds_max=_WAIT_SECONDS_MAX, pause_seconds=0.02)
     last, ended_at, cpu_after = job.handled, time.monotonic(), time.process_time()
     records = last - first
     sample = Sample(records / (ended_at - began_at), 1e6 * (cpu_after - cpu_before) / records)
@@ -96,10 +103,3 @@ def _watch(job: Job, results: Connection) -> None:
 def _stored(admin: Admin, topic: str) -> int:
     ends = admin.list_offsets({(topic, index): OffsetSpec.LATEST for index in range(PARTITIONS)})
     return sum(end.offset or 0 for end in ends.values())
-
-
-def _wait(what: str, is_done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + _WAIT_SECONDS_MAX
-    while not is_done():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.02)

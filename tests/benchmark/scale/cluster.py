@@ -19,8 +19,8 @@ from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.local.cluster import LocalCluster
 from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, NodePlan, plan_on_ports
 from ottla.local.ports import free_ports
-from tests.benchmark.compare.system import until
 from tests.benchmark.scale.cgroups import CpuController
+from tests.support.waiting import attempts
 
 _SECONDS_MAX = 90.0
 _QUIET_CORES, _QUIET_SECONDS = 0.04, 0.5
@@ -69,7 +69,9 @@ class GrowingCluster:
         for node_id in added if self.brokers else (self.controller_id, *added):
             self._pids[node_id] = self._cluster.start(node_id, tied=True).identity.pid
         for node_id in added:
-            for _ in until(_SECONDS_MAX, f"broker {node_id} is not ready"):
+            for _ in attempts(
+                f"broker {node_id} to be ready", seconds_max=_SECONDS_MAX, pause_seconds=0.02
+            ):
                 for ended in self._cluster.ended():
                     raise RuntimeError(self._cluster.why_ended(ended))
                 if not self._cluster.reasons(node_id):
@@ -82,7 +84,7 @@ class GrowingCluster:
     def settle(self) -> None:
         """Wait until the brokers have loaded all their code and are idle. Then limit new ones."""
         time.sleep(max(0.0, self._started_at + LATER_SECONDS + 2 - time.monotonic()))
-        for _ in until(_SECONDS_MAX, "the brokers are not idle"):
+        for _ in attempts("idle brokers", seconds_max=_SECONDS_MAX, pause_seconds=0.02):
             cores = self.cores_during(_QUIET_SECONDS)
             if sum(cores[node_id] for node_id in self.brokers) < _QUIET_CORES * len(self.brokers):
                 break
@@ -116,7 +118,9 @@ class GrowingCluster:
     def partitions(self, topic: str) -> Sequence[PartitionDescription]:
         """Waits until each has its preferred leader, and all its replicas in sync."""
         with self.admin() as admin:
-            for _ in until(_SECONDS_MAX, f"{topic} has replicas that are not in sync"):
+            for _ in attempts(
+                f"full ISRs of {topic}", seconds_max=_SECONDS_MAX, pause_seconds=0.02
+            ):
                 found = admin.describe_topic(topic).partitions
                 if any(set(one.isr) != set(one.replicas) for one in found):
                     continue

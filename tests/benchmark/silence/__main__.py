@@ -13,7 +13,7 @@ import logging
 import random
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
@@ -26,6 +26,7 @@ from tests.chaos.hosts import HostedCluster
 from tests.chaos.namespaces import Drop, Network, cut_off
 from tests.chaos.report import told_by_logs
 from tests.support.topics import create_topic
+from tests.support.waiting import wait_until
 
 FAULT_SECONDS_MIN = 4.0
 WAIT_SECONDS_MAX = 120.0
@@ -62,17 +63,14 @@ def harm(fault: str, cluster: HostedCluster, network: Network) -> Iterator[int]:
     network.heal(fault)
 
 
-def wait(is_so: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not is_so():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"not within {WAIT_SECONDS_MAX:.0f} s: {what}")
-        time.sleep(0.2)
-
-
 def wait_written(probes: list[Probe], since: float) -> None:
     for probe in probes:
-        wait(lambda probe=probe: probe.has_written_since(since), f"{probe.client} writes")
+        wait_until(
+            lambda probe=probe: probe.has_written_since(since),
+            f"{probe.client} writes",
+            seconds_max=WAIT_SECONDS_MAX,
+            pause_seconds=0.2,
+        )
 
 
 def is_whole(address: str) -> bool:
@@ -89,7 +87,12 @@ def try_fault(
 
     # A node that has just returned still reports the leaders from before its fault.
     for node in cluster.node_ids:
-        wait(partial(is_whole, cluster.address(node)), "the preferred leaders are back")
+        wait_until(
+            partial(is_whole, cluster.address(node)),
+            "the preferred leaders are back",
+            seconds_max=WAIT_SECONDS_MAX,
+            pause_seconds=0.2,
+        )
     led_by = [cluster.leader(TOPIC, index) for index in range(PARTITIONS)]
     wait_written(probes, time.monotonic() + 1 + random.random())  # out of step with heartbeats
     with harm(fault, cluster, network) as victim:
