@@ -21,9 +21,9 @@ from ottla.core.acls import WILDCARD, Acl, AclPermission, Operation, PatternType
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from tests.support.error_codes import error_codes
+from tests.support.lagging_broker import CLIENT, Broker, id_paths
 from tests.support.required_rights import CASES, MISSING, Case, Need, allowed, allowed_all_but
 from tests.support.willing_broker import GROUP, TOKEN, TOPIC, TRANSACTION
-from tests.unit.broker.api.handlers.test_rights_with_old_metadata import CLIENT, Broker, id_paths
 
 ARRIVALS = ("before", "after dispatch", "at catch-up", "never")
 """When the broker learns of the topic."""
@@ -158,14 +158,14 @@ def check(
     if not need.is_for_response:
         assert broker.forwarded() == set(), story
         assert broker.changed == [] or need.status, story
-    assert broker.world.partitions[TOPIC, 0].reads == 0, story
+    assert broker.fake_broker.partitions[TOPIC, 0].reads == 0, story
 
     _, resource, name = need.rights[0]
     asked = str(case.request)
     session = Session("c-2", "CLIENTS", "127.0.0.1")
     session.authenticate(CLIENT, "PLAIN", None, groups=frozenset({"team"}))
     describe = Operation.DESCRIBE, ResourceType.TOPIC, TOPIC
-    if name == TOPIC and not broker.world.services.authorizer.allows(session, *describe):
+    if name == TOPIC and not broker.fake_broker.services.authorizer.allows(session, *describe):
         # A name does not reveal its id, nor an id its name.
         assert (NAME if by_id else repr(broker.topic.topic_id)) not in text(response), story
     if not (need.hides and resource is ResourceType.CLUSTER and "authorized" in asked):

@@ -19,9 +19,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages import share_acknowledge_request as acknowledging
 from ottla.protocol.messages import share_fetch_request as fetching
 from tests.support.error_codes import error_codes
+from tests.support.fake_broker import FakeBroker
 from tests.support.in_loop import turns
 from tests.support.share_states import MemoryShareStates
-from tests.unit.broker.api.handlers.conftest import World
 from tests.unit.broker.replication.replication_support import Host, batch_of
 
 Range = tuple[int, int, int]
@@ -71,39 +71,44 @@ class ShareBroker:
     """Leads the topic "topic", from which the group "g" consumes. Create it in a running loop."""
 
     def __init__(self, partitions: int = 1, start_offset: int | None = 0, **settings: int) -> None:
-        self.world: Any = World()
-        world = self.world
+        self.fake_broker: Any = FakeBroker()
+        fake_broker = self.fake_broker
         loop: Any = asyncio.get_running_loop()
-        loop.time = lambda: world.clock.now_ms() / 1000
+        loop.time = lambda: fake_broker.clock.now_ms() / 1000
         self.host = Host()
-        self.topic_id = world.add_topic("topic", partitions)[0].topic_id
+        self.topic_id = fake_broker.add_topic("topic", partitions)[0].topic_id
         self.keys = [ShareKey("g", self.topic_id, index) for index in range(partitions)]
         self.replicas = [self.host.partition(index, replicas=(1,)) for index in range(partitions)]
         self.states = HeldStates()
         self.letters: Any = Letters()
         for key, replica in zip(self.keys, self.replicas, strict=True):
-            world.partitions[self.topic_id, key.index] = replica
+            fake_broker.partitions[self.topic_id, key.index] = replica
             self.states.initialize(key, 0, start_offset)
         self._listeners: list[Any] = []
-        world.metadata.subscribe = self._listeners.append
-        world.state.features[RULES_FEATURE] = LEVEL_MAX
-        world.services.shares = Shares(
-            world, world.metadata, self.states, self.letters, ShareSettings(**settings), world.clock
+        fake_broker.metadata.subscribe = self._listeners.append
+        fake_broker.state.features[RULES_FEATURE] = LEVEL_MAX
+        fake_broker.services.shares = Shares(
+            fake_broker,
+            fake_broker.metadata,
+            self.states,
+            self.letters,
+            ShareSettings(**settings),
+            fake_broker.clock,
         )
-        self.leader = world.services.shares.open()
+        self.leader = fake_broker.services.shares.open()
 
     def produce(self, *batch_sizes: int, index: int = 0) -> None:
         for size in batch_sizes:
             self.replicas[index].append(batch_of(*[b"v"] * size), acks=1)
 
     def configure(self, name: str, value: object) -> None:
-        self.world.state.configs.setdefault((GROUP, "g"), {})[name] = str(value)
+        self.fake_broker.state.configs.setdefault((GROUP, "g"), {})[name] = str(value)
         for listener in self._listeners:
             listener(None)
 
     async def advance(self, milliseconds: int, times: int = 1) -> None:
         for _ in range(times):
-            self.world.clock.advance(milliseconds)
+            self.fake_broker.clock.advance(milliseconds)
             await turns()
 
     @property
@@ -150,7 +155,7 @@ class Worker:
         }
         self.session_epoch += "share_session_epoch" not in fields
         context = RequestContext(spec.api_key, 2, 1, "client", self.session)
-        answer = spec.handle(self._broker.world.services, context, kind(**header | fields))
+        answer = spec.handle(self._broker.fake_broker.services, context, kind(**header | fields))
         response = asyncio.ensure_future(
             answer if inspect.isawaitable(answer) else asyncio.sleep(0, answer)
         )

@@ -36,6 +36,7 @@ from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import turns
 from tests.support.memory_vfs import MemoryVfs
+from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.replication.replication_support import make_logs, open_queued
 
 
@@ -140,7 +141,7 @@ async def share_brokers(*, level: int = 26, **settings: int) -> AsyncIterator[Sh
         brokers.apply(BrokerRegistration(node_id, 10, bytes(16), (), "", 0, None, False, False, ()))
     brokers.add_topic("jobs", (1,), (1,))
     try:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(SECONDS_MAX):
             yield brokers
     finally:
         for task in tasks:
@@ -162,14 +163,6 @@ def topic_records(name: str, replicas: Sequence[tuple[int, ...]], internal: bool
         for index, ids in enumerate(replicas)
     )
     return [TopicCreated(name, id_of(name), internal), PartitionsChanged(id_of(name), partitions)]
-
-
-async def until(condition: Callable[[], object]) -> None:
-    for _ in range(10_000):
-        if condition():
-            return
-        await asyncio.sleep(0.001)
-    raise AssertionError("the condition did not become true")
 
 
 def _refuse(host: str, port: int) -> Any:

@@ -24,8 +24,9 @@ from storage.archive.packing import Packer, Scanner, move_to_pages
 from storage.generated.archive_pb2 import Manifest
 from storage.generated.archive_pb2 import Partition as Archived
 from tests.support.disk import batch
+from tests.support.fake_broker import FakeBroker
 from tests.support.memory_store import MemoryStore
-from tests.unit.broker.api.handlers.conftest import World
+from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.replication.replication_support import TOPIC_ID, Host
 
 TIERED = {
@@ -41,11 +42,11 @@ class TieredBroker:
     """Broker 1, with the topic "topic". Create it in a running loop."""
 
     def __init__(
-        self, world: Any = None, host: Host | None = None, cache_bytes: int = 1 << 20
+        self, fake_broker: Any = None, host: Host | None = None, cache_bytes: int = 1 << 20
     ) -> None:
-        self.world: Any = world or World()
+        self.fake_broker: Any = fake_broker or FakeBroker()
         self.host: Any = host or Host()
-        self.state = self.world.state
+        self.state = self.fake_broker.state
         self.state.features[RULES_FEATURE] = LEVEL_MAX
         self.state.restores, self.state.archive_floors = {}, {}
         self.store = MemoryStore()
@@ -59,7 +60,9 @@ class TieredBroker:
     def restart(self) -> None:
         """The broker forgets the manifest and its downloads."""
         self.view = ArchiveView(self.store, lambda: self.head)
-        self.tier = RemoteTier(self.view, self.world.metadata, self.host.clock, self._cache_bytes)
+        self.tier = RemoteTier(
+            self.view, self.fake_broker.metadata, self.host.clock, self._cache_bytes
+        )
         self.host.remote_tier = self.tier
         self.host.logs.set_holds(self.tier.hold)
 
@@ -67,7 +70,7 @@ class TieredBroker:
         self, configs: Mapping[str, str] = TIERED, index: int = 0, **options: Any
     ) -> Partition:
         partition = self.host.partition(index, configs=configs, **{"replicas": (1,), **options})
-        self.world.partitions["topic", index] = partition
+        self.fake_broker.partitions["topic", index] = partition
         return partition
 
     def archived(self, index: int = 0) -> Archived:
@@ -104,7 +107,7 @@ class TieredBroker:
         self.view.install(self.head, Manifest.FromString(self.manifest.SerializeToString()))
 
     async def apply_retention(self) -> None:
-        for partition in self.world.partitions.values():
+        for partition in self.fake_broker.partitions.values():
             if isinstance(partition, Partition):
                 self.host.logs.note_high_watermark(
                     TOPIC_ID, partition.index, partition.high_watermark
@@ -124,8 +127,10 @@ class TieredBroker:
         ]
         topics = [FetchTopic("topic", TOPIC_ID, partitions)] if offsets else []
         fields = {"max_wait_ms": 60_000, "min_bytes": 1, "max_bytes": 1 << 30, **fields}
-        context = self.world.context(ApiKey.FETCH, version)
-        return fetch.handle(self.world.services, context, FetchRequest(topics=topics, **fields))
+        context = self.fake_broker.context(ApiKey.FETCH, version)
+        return fetch.handle(
+            self.fake_broker.services, context, FetchRequest(topics=topics, **fields)
+        )
 
     async def fetch(self, offset: int, **fields: Any) -> PartitionData:
         response = await settled(self.begin_fetch(offset, **fields))
@@ -145,13 +150,13 @@ class TieredBroker:
     async def list_offset(self, timestamp: int) -> Any:
         wanted = listing.ListOffsetsPartition(0, -1, timestamp)
         request = listing.ListOffsetsRequest(topics=[listing.ListOffsetsTopic("topic", [wanted])])
-        context = self.world.context(ApiKey.LIST_OFFSETS, 11)
-        response = await settled(list_offsets.handle(self.world.services, context, request))
+        context = self.fake_broker.context(ApiKey.LIST_OFFSETS, 11)
+        response = await settled(list_offsets.handle(self.fake_broker.services, context, request))
         return response.topics[0].partitions[0]
 
 
 async def settled(reply: Any) -> Any:
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(SECONDS_MAX):
         return await reply if inspect.isawaitable(reply) else reply
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from broker.control.requests import NewTopic, PartitionResult, TopicResult
 from broker.control.security_admin import AclResult
@@ -46,10 +46,8 @@ from controller.state import DelegationToken
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
 from ottla.core.scram import ScramMechanism
+from tests.support.fake_broker import FakeBroker
 from tests.support.node_settings import node_settings
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
 
 TOPIC, GROUP, TRANSACTION = "orders", "billing", "pay"
 """The only topic, group and transactional id of the broker."""
@@ -94,31 +92,33 @@ class Part:
         return call
 
 
-def make_willing(world: World, forwarded: list[str] | None = None) -> list[str]:
-    """Give `world` a topic, a group and a transaction, and parts that do everything.
+def make_willing(fake_broker: FakeBroker, forwarded: list[str] | None = None) -> list[str]:
+    """Give `fake_broker` a topic, a group and a transaction, and parts that do everything.
 
     Returns the list to which each change is added. If `forwarded` is given, it receives the changes
     of the controller instead.
     """
     changed: list[str] = []
-    world.services.settings = node_settings()
-    topic_id = _add_topics(world, changed)
-    world.__dict__["log_moves"] = Part(changed, changes={"request": None})
-    world.__dict__["log_manager"] = SimpleNamespace(
+    fake_broker.services.settings = node_settings()
+    topic_id = _add_topics(fake_broker, changed)
+    fake_broker.__dict__["log_moves"] = Part(changed, changes={"request": None})
+    fake_broker.__dict__["log_manager"] = SimpleNamespace(
         directories=[SimpleNamespace(path="/a", offline=False)],
         logs=list,
         moving=SimpleNamespace(copies={}),
         disk_space=lambda directory: (2, 1),
     )
-    world.__dict__["maybe_partition"] = lambda name, index: world.partitions.get((name, index))
-    world.state.features["metadata.version"] = 26
+    fake_broker.__dict__["maybe_partition"] = lambda name, index: fake_broker.partitions.get(
+        (name, index)
+    )
+    fake_broker.state.features["metadata.version"] = 26
     credential = SimpleNamespace(iterations=4096)
     scram_credentials = {("alice", ScramMechanism.SCRAM_SHA_256): credential}
     token = DelegationToken(TOKEN, OWNER, OWNER, (), 1, 2, 3)
-    world.state.__dict__.update(
+    fake_broker.state.__dict__.update(
         acls={}, scram_credentials=scram_credentials, delegation_tokens={TOKEN: token}
     )
-    services: Any = world.services
+    services: Any = fake_broker.services
     services.groups = _groups(changed, topic_id)
     share_groups = _share_groups(changed, topic_id)
     services.share_groups = SimpleNamespace(open=lambda: share_groups)
@@ -126,8 +126,8 @@ def make_willing(world: World, forwarded: list[str] | None = None) -> list[str]:
     services.share_coordinator = SimpleNamespace(
         topic=services.groups.topic, partition_of=services.groups.partition_of
     )
-    world.state.features[RULES_FEATURE] = LEVEL_MAX
-    world.metadata.subscribe = lambda listener: None
+    fake_broker.state.features[RULES_FEATURE] = LEVEL_MAX
+    fake_broker.metadata.subscribe = lambda listener: None
     no_dead_letters: Any = SimpleNamespace(is_enabled=lambda group_id: False)
     services.shares = Shares(
         services.replicas,
@@ -135,7 +135,7 @@ def make_willing(world: World, forwarded: list[str] | None = None) -> list[str]:
         services.share_states,
         no_dead_letters,
         services.settings.shares,
-        world.clock,
+        fake_broker.clock,
     )
     services.admissions = SimpleNamespace(
         append=lambda partition, batch, *_: partition.append(batch, acks=-1), verifies=True
@@ -146,11 +146,11 @@ def make_willing(world: World, forwarded: list[str] | None = None) -> list[str]:
     return changed
 
 
-def _add_topics(world: World, changed: list[str]) -> bytes:
-    world.add_topic(OFFSETS_TOPIC, internal=True)
-    world.state.topics.clear()  # lists of all topics have only the other
-    world.state.topic_ids.clear()
-    (partition,) = world.add_topic(TOPIC)
+def _add_topics(fake_broker: FakeBroker, changed: list[str]) -> bytes:
+    fake_broker.add_topic(OFFSETS_TOPIC, internal=True)
+    fake_broker.state.topics.clear()  # lists of all topics have only the other
+    fake_broker.state.topic_ids.clear()
+    (partition,) = fake_broker.add_topic(TOPIC)
     log: Any = partition.usable_log
     log.config = SimpleNamespace(compacts=False, is_tiered=False)
     log.advance_log_start = lambda offset: changed.append("advance_log_start")
@@ -177,9 +177,9 @@ def _add_topics(world: World, changed: list[str]) -> bytes:
         notify=lambda waiter, *_: waiter.finish(None),
         machine=SimpleNamespace(low_watermark_offset=0, low_watermark_of_followers=0),
     )
-    for each in world.partitions.values():
+    for each in fake_broker.partitions.values():
         each.__dict__["begin_admission"] = lambda *_: None
-    for topic in world.state.topics.values():
+    for topic in fake_broker.state.topics.values():
         for info in topic.partitions:
             info.__dict__.update(elr=(), last_known_elr=(), is_reassigning=True)
             info.__dict__.update(adding_replicas=(), removing_replicas=())

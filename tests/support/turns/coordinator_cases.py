@@ -67,6 +67,7 @@ from tests.support.group_handlers import services_of
 from tests.support.memory_partition import MemoryPartition
 from tests.support.share_broker import ShareBroker
 from tests.support.turns.measuring import Meter, case, exchange, frame_of, serving
+from tests.support.waiting import async_wait_until
 
 GROUP = "group"
 TOPIC_SIZE = 1_000
@@ -107,8 +108,9 @@ class Broker(GroupCluster):
         for partition in self.partitions.values():
             partition.change_epoch()
         await self.lead()
-        while len(self.groups.runtime.machines()) < PARTITIONS:  # noqa: ASYNC110
-            await asyncio.sleep(0)
+        await async_wait_until(
+            lambda: len(self.groups.runtime.machines()) >= PARTITIONS, pause_seconds=0
+        )
         await idle(self.groups.runtime)
 
     @property
@@ -131,8 +133,7 @@ class MemoryReplica(MemoryPartition):
 
 async def idle(runtime: CoordinatorRuntime[Any]) -> None:
     await asyncio.sleep(0)
-    while any(map(runtime.is_busy, runtime.indexes)):  # noqa: ASYNC110
-        await asyncio.sleep(0)
+    await async_wait_until(lambda: not any(map(runtime.is_busy, runtime.indexes)), pause_seconds=0)
 
 
 @contextlib.asynccontextmanager
@@ -384,8 +385,7 @@ async def many_transactions(meter: Meter) -> None:
     runtime = services.transactions.runtime
     running = asyncio.create_task(runtime.run())
     runtime.on_leadership(0, log.leader_epoch, True)
-    while not runtime.is_active(0):  # noqa: ASYNC110
-        await asyncio.sleep(0)
+    await async_wait_until(lambda: runtime.is_active(0), pause_seconds=0)
     stored = StoredTransaction(7, 0, 60_000, TransactionState.EMPTY, broker.clock.timestamp_ms())
     runtime.tell(0, lambda _, turn: turn.records.extend(Record(name, stored) for name in names))
     await idle(runtime)
@@ -429,7 +429,7 @@ async def many_producers(meter: Meter) -> None:
 async def a_share_session_of_many_partitions(meter: Meter) -> None:
     indexes = range(meter.size(10_000, 500))
     broker = ShareBroker(len(indexes))
-    services = broker.world.services
+    services = broker.fake_broker.services
     topics = [fetching.FetchTopic(broker.topic_id, [*map(fetching.FetchPartition, indexes)])]
     idle_fetch = fetching.ShareFetchRequest("g", "idle", 0, 0, 1, 1 << 30, 500, 1, topics=topics)
     await meter.send(services, ApiKey.SHARE_FETCH, 1, idle_fetch)

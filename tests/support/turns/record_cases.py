@@ -21,8 +21,9 @@ from ottla.protocol.messages.produce_request import (
 )
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
+from tests.support.fake_broker import FakeBroker
 from tests.support.turns.measuring import Meter, case
-from tests.unit.broker.api.handlers.conftest import World
+from tests.support.waiting import async_wait_until
 from tests.unit.broker.replication.replication_support import Host
 
 TIME_MS = 1_700_000_000_000
@@ -31,12 +32,12 @@ SMALL = bytes(build_batch([(b"k", b"v", (), TIME_MS)]))
 
 def broker(count: int = 1, **configs: str) -> tuple[Any, list[Partition]]:
     """The services of a broker with real partitions of the topic "t"."""
-    world, host = World(), Host()
+    fake_broker, host = FakeBroker(), Host()
     settings = {name.replace("_", "."): value for name, value in configs.items()}
     partitions = [host.partition(index, replicas=(1,), configs=settings) for index in range(count)]
     for partition in partitions:
-        world.partitions["t", partition.index] = cast(Any, partition)
-    return world.services, partitions
+        fake_broker.partitions["t", partition.index] = cast(Any, partition)
+    return fake_broker.services, partitions
 
 
 def dense(count: int, key: bytes | None = b"k") -> bytes:
@@ -121,8 +122,7 @@ async def many_partitions_to_fetch(meter: Meter) -> None:
     request = fetch_request(wanted, max_wait_ms=60_000, session_epoch=0)
 
     async def fail_later() -> None:
-        while len(partitions[-1]._fetch_waiters) < 10:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await async_wait_until(lambda: len(partitions[-1]._fetch_waiters) >= 10)
         partitions[-1].go_offline()
 
     failing = asyncio.create_task(fail_later())

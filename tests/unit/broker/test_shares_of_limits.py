@@ -18,6 +18,7 @@ from broker.web.threads import Threads
 from ottla.core.scram import ScramMechanism
 from tests.support.in_loop import in_loop, turns
 from tests.support.share_broker import ShareBroker, Worker, errors
+from tests.support.waiting import SECONDS_MAX
 
 MIB = 1024 * 1024
 
@@ -112,7 +113,8 @@ async def test_a_share_session_of_the_user_with_the_most_yields_with_its_records
 async def test_one_address_does_not_fill_the_queue_of_passwords(monkeypatch):
     go = threading.Event()
     monkeypatch.setattr(
-        "broker.api.security.sasl.credentials.salted_password", lambda *_: go.wait(30) and b"key"
+        "broker.api.security.sasl.credentials.salted_password",
+        lambda *_: go.wait(SECONDS_MAX) and b"key",
     )
     derivations, mechanism = Derivations(4), ScramMechanism.SCRAM_SHA_256
     hosts = ["guesser"] * 6 + ["other"]
@@ -142,7 +144,7 @@ def test_the_work_of_one_user_waits_for_its_own_threads():
         for _ in range(20):
             threads.submit("greedy", lambda: (go.wait(), done.release()))
         threads.submit("other", served.set)
-        assert served.wait(30)
+        assert served.wait(SECONDS_MAX)
     finally:
         go.set()
-    assert all(done.acquire(timeout=30) for _ in range(20))
+    assert all(done.acquire(timeout=SECONDS_MAX) for _ in range(20))

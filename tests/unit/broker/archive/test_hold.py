@@ -282,7 +282,7 @@ async def test_only_what_belongs_into_the_archive_is_held() -> None:
 @in_loop
 async def test_a_broker_without_an_archive_keeps_tiered_and_restored_topics(is_restored) -> None:
     broker = TieredBroker()
-    broker.host.logs.set_holds(NoRemoteTier(broker.world.metadata).hold)
+    broker.host.logs.set_holds(NoRemoteTier(broker.fake_broker.metadata).hold)
     broker.state.restores = {TOPIC_ID: RESTORE} if is_restored else {}
     partition = broker.partition({**({} if is_restored else TIERED), **EXPIRING})
     write(partition, 10)

@@ -74,7 +74,7 @@ async def test_a_consumer_reads_every_batch_once_from_pages_extents_and_the_log(
 @in_loop
 async def test_every_version_of_fetch_receives_tiered_records() -> None:
     broker, partition = await tiered()
-    broker.world.partitions[TOPIC_ID, 0] = partition
+    broker.fake_broker.partitions[TOPIC_ID, 0] = partition
     for version in range(19):
         response = await settled(broker.begin_fetch(4, version=version))
         decoded = FetchResponse.decode(response.encode(version), version)
@@ -226,7 +226,7 @@ async def test_a_manifest_that_ends_below_the_local_start_hides_no_records() -> 
 @in_loop
 async def test_a_broker_without_an_archive_has_clients_retry_tiered_offsets() -> None:
     broker, partition = await tiered()
-    broker.host.remote_tier = tier = NoRemoteTier(broker.world.metadata)
+    broker.host.remote_tier = tier = NoRemoteTier(broker.fake_broker.metadata)
     assert partition.start_offset == 0
     assert (await broker.fetch(3, max_wait_ms=0)).error_code == RETRY
     assert await broker.read_all(20, 23) == [20, 21, 22]
@@ -404,16 +404,16 @@ async def test_delete_records_is_not_undone_by_the_archive(is_stored: bool) -> N
 
     async def delete(offset: int) -> tuple[int, int]:
         topic = deleting.DeleteRecordsTopic("topic", [deleting.DeleteRecordsPartition(0, offset)])
-        context = broker.world.context(ApiKey.DELETE_RECORDS, 2)
+        context = broker.fake_broker.context(ApiKey.DELETE_RECORDS, 2)
         request = deleting.DeleteRecordsRequest([topic], 30_000)
-        reply: Any = delete_records.handle(broker.world.services, context, request)
+        reply: Any = delete_records.handle(broker.fake_broker.services, context, request)
         waiting = asyncio.ensure_future(reply)
         await turns()
         partition.log_start_saved(partition.log_start_offset)
         result = (await settled(waiting)).topics[0].partitions[0]
         return result.error_code, result.low_watermark
 
-    broker.world.controller.archive = SimpleNamespace(delete_before=delete_before)
+    broker.fake_broker.controller.archive = SimpleNamespace(delete_before=delete_before)
     if not is_stored:
         assert await delete(22) == (ErrorCode.REQUEST_TIMED_OUT, -1)
         assert (partition.start_offset, partition.log_start_offset) == (0, 20)
@@ -435,7 +435,7 @@ async def test_a_share_group_waits_for_tiered_records_and_skips_aborted_ones() -
     shares = ShareBroker(start_offset=None)
     shares.configure("share.auto.offset.reset", "earliest")
     shares.configure("share.isolation.level", "read_committed")
-    broker, partition = TieredBroker(shares.world, shares.host), shares.replicas[0]
+    broker, partition = TieredBroker(shares.fake_broker, shares.host), shares.replicas[0]
     partition.usable_log.configure(LogConfig.from_topic_configs(TIERED))
     write(partition, 1)
     transact(partition, 7)

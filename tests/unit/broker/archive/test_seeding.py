@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Any, cast
 
@@ -37,6 +37,7 @@ from storage.manager import LogManager
 from storage.producers import DERIVED_ID_MIN
 from tests.support.memory_store import MemoryStore
 from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.waiting import async_wait_until
 
 TOPIC_ID, SOURCE_ID = b"restored topic 1", b"source topic 123"
 CONFIG = LogConfig(segment_bytes=200)
@@ -118,7 +119,7 @@ class Broker:
     def restore(self, *, is_download: bool = True) -> Log:
         async def story() -> None:
             async with self.restoring(is_download=is_download):
-                await until(lambda: not self.replicas.waiting)
+                await async_wait_until(lambda: not self.replicas.waiting)
 
         asyncio.run(story())
         return cast(Log, self.opened[0])
@@ -146,12 +147,6 @@ class Broker:
 
     def folders(self) -> list[str]:
         return [name for name in self.vfs.listdir("/logs") if name.startswith("t-")]
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 @pytest.fixture(autouse=True)
@@ -218,12 +213,12 @@ def test_a_damaged_object_is_named_and_stalls_only_its_partition(is_uploaded_so:
 
     async def story() -> None:
         async with broker.restoring():
-            await until(lambda: broker.opened and "5 restored" in broker.causes())
+            await async_wait_until(lambda: broker.opened and "5 restored" in broker.causes())
             assert "old/data/0 of the archive has a" in broker.causes()
             assert [*broker.opened] == [seeding.SEEDS_MAX + 1]
             if not is_uploaded_so:
                 broker.store.objects["old/data/0"] = whole
-                await until(lambda: 0 in broker.opened)
+                await async_wait_until(lambda: 0 in broker.opened)
 
     asyncio.run(story())
     assert len(broker.folders()) == len(broker.opened)
@@ -236,14 +231,14 @@ def test_a_download_continues_where_it_was_when_the_store_returns() -> None:
 
     async def story() -> None:
         async with broker.restoring():
-            await until(broker.causes)
+            await async_wait_until(broker.causes)
             assert not broker.opened
             assert broker.replicas.waiting
             assert not broker.replicas.has_queued
             assert broker.reported == {(TOPIC_ID, 0): ReplicaState.FULL}  # so that another leads
             broker.store.heal()
             del broker.store.objects["old/data/0"]
-            await until(lambda: broker.opened)
+            await async_wait_until(lambda: broker.opened)
             assert not broker.causes()
             assert not broker.replicas.failed
 
@@ -256,7 +251,7 @@ def test_a_disk_without_room_downloads_nothing() -> None:
 
     async def story() -> None:
         async with broker.restoring():
-            await until(lambda: "has no room" in broker.causes())
+            await async_wait_until(lambda: "has no room" in broker.causes())
 
     asyncio.run(story())
     assert broker.store.bytes_read == len(broker.store.objects["old/manifest"])
@@ -269,9 +264,9 @@ def test_a_replica_that_is_taken_away_leaves_no_folder() -> None:
     async def story() -> None:
         broker.store.hold("get", "old/data")
         async with broker.restoring():
-            await until(broker.folders)
+            await async_wait_until(broker.folders)
             broker.replicas.forget((TOPIC_ID, 0))
-            await until(lambda: not broker.folders())
+            await async_wait_until(lambda: not broker.folders())
             assert not broker.replicas.waiting
 
     asyncio.run(story())
@@ -283,10 +278,10 @@ def test_a_replica_for_which_the_restore_did_not_wait_begins_empty() -> None:
 
     async def story() -> None:
         async with broker.restoring():
-            await until(broker.causes)
+            await async_wait_until(broker.causes)
             finished = replace(broker.metadata.state.restores[TOPIC_ID], is_finished=True)
             broker.metadata.apply([finished], 2, 1)
-            await until(lambda: broker.opened)
+            await async_wait_until(lambda: broker.opened)
 
     asyncio.run(story())
     assert cast(Log, broker.opened[0]).log_end_offset == 0

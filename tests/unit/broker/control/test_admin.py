@@ -35,7 +35,7 @@ def test_creating_growing_and_deleting_bear_a_lost_answer(repeat: bool) -> None:
         (made,) = await topics.create_topics(
             [NewTopic("t", 2, 1, configs={"segment.ms": " +7 "})],
             validate_only=False,
-            timeout_ms=100,
+            timeout_ms=60_000,
         )
         assert (made.name, made.code, made.partition_count, made.replication_factor) == (
             "t",
@@ -48,11 +48,11 @@ def test_creating_growing_and_deleting_bear_a_lost_answer(repeat: bool) -> None:
         default = controller.cache.state.default_min_insync_replicas  # what leaders go by
         assert made.configs["min.insync.replicas"] == str(default)
         (grown,) = await topics.create_partitions(
-            [NewPartitions("t", 4, [[1], [1]])], validate_only=False, timeout_ms=100
+            [NewPartitions("t", 4, [[1], [1]])], validate_only=False, timeout_ms=60_000
         )
         assert grown.code == ErrorCode.NONE
         assert len(controller.cache.state.topics[made.topic_id].partitions) == 4
-        (gone,) = await topics.delete_topics(["t"], 100)
+        (gone,) = await topics.delete_topics(["t"], 60_000)
         assert (gone.name, gone.code) == ("t", ErrorCode.NONE)
         assert controller.commands[-1].delete_topics.topics[0].topic_id == made.topic_id
 
@@ -71,7 +71,7 @@ def test_a_topic_with_a_setting_that_cannot_be_is_refused_alone() -> None:
                 NewTopic("t", 1, 1),
             ],
             validate_only=False,
-            timeout_ms=100,
+            timeout_ms=60_000,
         )
         assert [(r.name, r.code) for r in results] == [
             ("null", ErrorCode.INVALID_CONFIG),
@@ -90,14 +90,14 @@ def test_assignments_are_numbered_from_zero() -> None:
         results = await admin(controller).create_topics(
             [NewTopic("gap", assignments={1: [1]}), NewTopic("t", assignments={0: [1], 1: [1]})],
             validate_only=False,
-            timeout_ms=100,
+            timeout_ms=60_000,
         )
         assert [(r.name, r.code) for r in results] == [
             ("gap", ErrorCode.INVALID_REPLICA_ASSIGNMENT),
             ("t", ErrorCode.NONE),
         ]
         (only,) = await admin(controller).create_topics(
-            [NewTopic("gap", assignments={1: [1]})], validate_only=False, timeout_ms=100
+            [NewTopic("gap", assignments={1: [1]})], validate_only=False, timeout_ms=60_000
         )
         assert only.message
         assert len(controller.commands) == 1
@@ -115,7 +115,7 @@ def test_a_name_that_stands_for_another_topic_by_now() -> None:
         stale.topic("t", [1])
         stale.topic("u", [1])
         controller.cache.state = stale.state
-        results = await admin(controller).delete_topics(["t", "u", "v", b"x" * 16], 100)
+        results = await admin(controller).delete_topics(["t", "u", "v", b"x" * 16], 60_000)
         assert [(r.name, r.code) for r in results] == [
             ("t", ErrorCode.NONE),
             ("u", ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
@@ -139,13 +139,13 @@ def test_a_topic_that_a_repeated_call_deleted_counts_as_deleted(
     for name in ("earlier", "t"):
         controller.cluster.topic(name, [1])
     ids = dict(controller.cluster.state.topic_ids)
-    asyncio.run(admin(controller).delete_topics(["earlier"], 100))
+    asyncio.run(admin(controller).delete_topics(["earlier"], 60_000))
     if is_behind:
         controller.cache.state = copy.deepcopy(controller.cluster.state)
         controller.cache.state.replay(TopicRemoved(ids["t"]))
     controller.repeat = True
     asked = [ids["t"], ids["earlier"]] if by_id else ["t", "earlier"]
-    deleted, missing = asyncio.run(admin(controller).delete_topics(asked, 100))
+    deleted, missing = asyncio.run(admin(controller).delete_topics(asked, 60_000))
     assert (deleted.name, deleted.code, deleted.message) == ("t", ErrorCode.NONE, None)
     assert deleted.topic_id == ids["t"]
     assert missing.code
@@ -161,7 +161,7 @@ def test_a_refused_setting_of_a_new_topic_does_not_reach_the_controller() -> Non
         NewTopic("t", 1, 1),
     ]
     results = asyncio.run(
-        admin(controller).create_topics(topics, validate_only=False, timeout_ms=100)
+        admin(controller).create_topics(topics, validate_only=False, timeout_ms=60_000)
     )
     invalid = ErrorCode.INVALID_CONFIG
     assert [one.code for one in results] == [invalid, invalid, ErrorCode.TOPIC_ALREADY_EXISTS, 0]

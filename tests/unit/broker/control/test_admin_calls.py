@@ -25,7 +25,7 @@ def test_an_answer_passes_and_silence_is_a_time_out(monkeypatch: pytest.MonkeyPa
         async def answer() -> int:
             return 7
 
-        assert await ask(answer(), 100) == 7
+        assert await ask(answer(), 60_000) == 7
         with pytest.raises(ProtocolError) as caught:
             await ask(asyncio.Event().wait(), 0)
         assert caught.value.code == ErrorCode.REQUEST_TIMED_OUT

@@ -12,7 +12,7 @@ from controller.state import TOPIC, ArchiveHead, RestoreReleased
 from ottla.core.errors import ProtocolError
 from tests.support.cluster_states import Cluster
 from tests.support.deciding_controller import DecidingController
-from tests.unit.controller.test_archive_commands import ID, restore
+from tests.unit.controller.archive_states import ID, restore
 
 
 def topic(name: str) -> RestoredTopic:

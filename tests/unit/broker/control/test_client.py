@@ -21,6 +21,7 @@ from ottla.core.problems import ProblemKind
 from storage.directory import StopState
 from tests.support.cluster_states import Cluster
 from tests.support.fake_controller import CLUSTER, FakeCall, FakeController
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 IDENTITY = BrokerIdentity(
     CLUSTER,
@@ -70,7 +71,7 @@ def run(test: Callable[[Harness], Awaitable[None]]) -> None:
     async def bounded() -> None:
         harness = Harness()
         try:
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(SECONDS_MAX):
                 await test(harness)
         finally:
             if not harness.running.done():
@@ -173,8 +174,7 @@ def test_a_refused_broker_reports_why_until_it_is_accepted(
     async def test(harness: Harness) -> None:
         accept = harness.controller.answer
         harness.controller.answer = lambda request: pb.ExecuteResponse(error_code=code)
-        while not (problems := [*harness.client.problems()]):  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        problems = await async_wait_until(lambda: [*harness.client.problems()])
         assert [problem.kind for problem in problems] == [kind]
         harness.controller.answer = accept
         await harness.client.registered.wait()
@@ -217,7 +217,7 @@ def test_becoming_ready_is_told_at_once() -> None:
         call = await harness.call()
         assert not (await call.up.get()).ready
         ready.set()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             while not (await call.up.get()).ready:
                 pass
         await harness.close()

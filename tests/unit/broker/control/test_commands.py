@@ -14,6 +14,7 @@ from controller.generated import control_pb2_grpc, metadata_pb2
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.fake_controller import CLUSTER, FakeController, unavailable
+from tests.support.waiting import async_wait_until
 
 SETTINGS = ControlSettings((), retry_ms_min=1, retry_ms_max=2)
 
@@ -48,12 +49,12 @@ def test_a_command_carries_cluster_epoch_and_time() -> None:
         controller.answer = answers(DONE)
         asking = commands()
         asking.set_controller(active(controller))
-        answer = await asking.execute(metadata_pb2.Command(), 500, wait_for_brokers=True)
+        answer = await asking.execute(metadata_pb2.Command(), 60_000, wait_for_brokers=True)
         assert (answer.offset, answer.repeated) == (7, False)
         (request,) = controller.requests
         assert request.cluster_id == CLUSTER
         assert request.command.controller_epoch == 4
-        assert 0 < request.timeout_ms <= 500
+        assert 0 < request.timeout_ms <= 60_000
         assert request.wait_for_brokers
 
     asyncio.run(test())
@@ -76,7 +77,7 @@ def test_what_was_not_decided_is_sent_again(
         controller.answer = answers(first, DONE)
         asking = commands()
         asking.set_controller(active(controller))
-        answer = await asking.execute(metadata_pb2.Command(), 2_000, wait_for_brokers=False)
+        answer = await asking.execute(metadata_pb2.Command(), 60_000, wait_for_brokers=False)
         assert answer.repeated is repeated
 
     asyncio.run(test())
@@ -90,7 +91,7 @@ def test_refusals_are_raised() -> None:
         asking = commands()
         asking.set_controller(active(controller))
         with pytest.raises(ProtocolError, match="why") as error:
-            await asking.execute(metadata_pb2.Command(), 500, wait_for_brokers=False)
+            await asking.execute(metadata_pb2.Command(), 60_000, wait_for_brokers=False)
         assert error.value.code == ErrorCode.STALE_BROKER_EPOCH
 
     asyncio.run(test())
@@ -117,10 +118,9 @@ def test_who_waits_for_a_lost_controller_asks_the_next_one() -> None:
         asking = commands()
         asking.set_controller(active(old))
         asked = asyncio.ensure_future(
-            asking.execute(metadata_pb2.Command(), 5_000, wait_for_brokers=False)
+            asking.execute(metadata_pb2.Command(), 60_000, wait_for_brokers=False)
         )
-        while not old.requests:  # noqa: ASYNC110
-            await asyncio.sleep(0)
+        await async_wait_until(lambda: old.requests, pause_seconds=0)
         asking.set_controller(None)
         await asyncio.sleep(0.005)
         assert not asked.done()

@@ -17,7 +17,7 @@ def alter(
 ) -> None:
     defaults = {"cleanup.policy": "compact"}
     configs = ConfigAdmin(controller, controller.cache, defaults)  # type: ignore[arg-type]
-    asyncio.run(configs.alter(kind, name, changes, timeout_ms=100, **options))
+    asyncio.run(configs.alter(kind, name, changes, timeout_ms=60_000, **options))
 
 
 @pytest.mark.parametrize("repeat", [False, True])

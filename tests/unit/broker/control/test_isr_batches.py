@@ -13,6 +13,8 @@ from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from tests.support.virtual_time import run_on_virtual_time
+from tests.support.waiting import SECONDS_MAX
 
 TOPIC = b"t" * 16
 
@@ -60,11 +62,11 @@ def run(test: Callable[[Harness], Awaitable[None]]) -> None:
     async def bounded() -> None:
         harness = Harness()
         running = asyncio.ensure_future(harness.batches.run())
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             await test(harness)
         running.cancel()
 
-    asyncio.run(bounded())
+    run_on_virtual_time(bounded())
 
 
 def test_proposals_go_with_their_epochs_and_come_back_one_by_one() -> None:

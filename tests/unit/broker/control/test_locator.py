@@ -12,6 +12,7 @@ from controller.generated import control_pb2 as pb
 from controller.tasks import single_error
 from ottla.core.errors import ConfigError
 from tests.support.fake_controller import CLUSTER, FakeController
+from tests.support.waiting import async_wait_until
 
 
 def locator(*named: str, **controllers: FakeController) -> Locator:
@@ -40,8 +41,7 @@ def test_one_that_was_overtaken_is_not_taken() -> None:
     async def test() -> None:
         old, new = FakeController(1, epoch=4), FakeController(2, active=False, epoch=5)
         finding = asyncio.ensure_future(locator(a=old, b=new).find(5))
-        while old.asked < 2:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await async_wait_until(lambda: old.asked >= 2)
         assert not finding.done()
         new.active = True
         assert (await finding).node_id == 2
@@ -85,8 +85,7 @@ def test_a_controller_of_another_cluster_is_reported_and_ignored() -> None:
         own = FakeController(2, active=False)
         where = locator(a=FakeController(1, cluster_id="other"), b=own)
         finding = asyncio.ensure_future(where.find(0))
-        while own.asked < 2:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await async_wait_until(lambda: own.asked >= 2)
         own.active = True
         assert (await finding).node_id == 2
         (problem,) = where.problems()
@@ -102,8 +101,7 @@ def test_a_broker_that_has_met_its_cluster_outlasts_strangers_at_every_address()
         await where.find(0)
         only.cluster_id = "other"
         finding = asyncio.ensure_future(where.find(0))
-        while not [*where.problems()]:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await async_wait_until(lambda: [*where.problems()])
         only.cluster_id = CLUSTER
         assert (await finding).node_id == 1
         assert not [*where.problems()]
@@ -121,8 +119,7 @@ def test_a_long_search_is_a_problem_with_its_cause(
         old = FakeController(1, epoch=1, active=active)
         where = locator(a=old)
         finding = asyncio.ensure_future(where.find(5))
-        while old.asked < 2:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await async_wait_until(lambda: old.asked >= 2)
         assert [problem.kind.value for problem in where.problems()] == [kind]
         finding.cancel()
 
@@ -151,8 +148,7 @@ def test_a_controller_that_never_answers_holds_up_nobody() -> None:
     async def test() -> None:
         elected_late = FakeController(2, active=False)
         finding = asyncio.ensure_future(locator(a=Hung(1), b=elected_late).find(0))
-        while elected_late.asked < 3:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await async_wait_until(lambda: elected_late.asked >= 3)
         elected_late.active = True
         assert (await finding).node_id == 2
 
@@ -208,8 +204,7 @@ def test_a_successor_is_another_controller_with_a_higher_epoch() -> None:
         old, new = FakeController(1, epoch=4), FakeController(2, epoch=3)
         where = locator(a=old, b=new)
         search = asyncio.ensure_future(where.has_successor(await where.find(4)))
-        while new.asked < 4:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await async_wait_until(lambda: new.asked >= 4)
         assert not search.done()
         new.epoch = 5
         assert await search

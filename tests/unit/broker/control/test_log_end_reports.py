@@ -13,6 +13,8 @@ from controller.codec import decode_snapshot, encode_snapshot
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.cluster_states import Cluster
+from tests.support.virtual_time import run_on_virtual_time
+from tests.support.waiting import async_wait_until
 
 
 class Harness:
@@ -50,9 +52,7 @@ class Harness:
 
     async def run_until_sent(self) -> None:
         running = asyncio.ensure_future(self.reports.run())
-        async with asyncio.timeout(5):
-            while not self.sent:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+        await async_wait_until(lambda: self.sent)
         await asyncio.sleep(0.01)
         running.cancel()
 
@@ -86,7 +86,7 @@ def test_below_level_27_a_new_directory_reports_no_empty_log_before_another_memb
         await harness.run_until_sent()
         assert harness.cluster.partition().leader_id == 2
 
-    asyncio.run(test())
+    run_on_virtual_time(test())
 
 
 @pytest.fixture(autouse=True)
@@ -104,7 +104,7 @@ def test_who_is_asked_tells_once() -> None:
         (told,) = report.partitions
         assert (told.index, told.last_epoch, told.log_end_offset) == (0, 3, 44)
 
-    asyncio.run(test())
+    run_on_virtual_time(test())
 
 
 def test_a_log_that_is_not_open_yet_and_a_lost_controller_are_waited_for() -> None:
@@ -117,7 +117,7 @@ def test_a_log_that_is_not_open_yet_and_a_lost_controller_are_waited_for() -> No
         await harness.run_until_sent()
         assert len(harness.sent) == 1
 
-    asyncio.run(test())
+    run_on_virtual_time(test())
 
 
 def test_who_is_not_asked_says_nothing() -> None:
@@ -132,4 +132,4 @@ def test_who_is_not_asked_says_nothing() -> None:
         running.cancel()
         assert harness.sent == []
 
-    asyncio.run(test())
+    run_on_virtual_time(test())

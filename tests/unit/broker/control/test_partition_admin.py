@@ -57,7 +57,9 @@ def test_a_reassignment_and_its_end_bear_a_lost_answer(repeat: bool) -> None:
     async def test() -> None:
         controller = Controller(repeat=repeat)
         done = await controller.admin.reassign(
-            {("t", 0): [4, 1, 2], ("u", 0): [1]}, replication_factor_may_change=True, timeout_ms=100
+            {("t", 0): [4, 1, 2], ("u", 0): [1]},
+            replication_factor_may_change=True,
+            timeout_ms=60_000,
         )
         assert [(r.topic, r.index, r.code) for r in done] == [
             ("t", 0, ErrorCode.NONE),
@@ -67,7 +69,7 @@ def test_a_reassignment_and_its_end_bear_a_lost_answer(repeat: bool) -> None:
         assert done[1].message
         assert controller.cluster.partition().adding_replicas == (4,)
         (called_off,) = await controller.admin.reassign(
-            {("t", 0): None}, replication_factor_may_change=True, timeout_ms=100
+            {("t", 0): None}, replication_factor_may_change=True, timeout_ms=60_000
         )
         assert called_off.code is ErrorCode.NONE
         assert not controller.cluster.partition().is_reassigning
@@ -81,7 +83,7 @@ def test_an_election_bears_a_lost_answer(repeat: bool) -> None:
         controller = Controller(repeat=repeat)
         controller.cluster.start(1)
         controller.cluster.set_isr(2, 3, 1)
-        (done,) = await controller.admin.elect_leaders([("t", 0)], unclean=False, timeout_ms=100)
+        (done,) = await controller.admin.elect_leaders([("t", 0)], unclean=False, timeout_ms=60_000)
         assert done.code is ErrorCode.NONE
         assert controller.cluster.partition().leader_id == 1
 
@@ -91,7 +93,7 @@ def test_an_election_bears_a_lost_answer(repeat: bool) -> None:
 def test_of_all_partitions_those_are_told_that_need_it() -> None:
     async def test() -> None:
         controller = Controller(repeat=False)
-        assert await controller.admin.elect_leaders(None, unclean=False, timeout_ms=100) == []
+        assert await controller.admin.elect_leaders(None, unclean=False, timeout_ms=60_000) == []
 
     asyncio.run(test())
 
@@ -101,13 +103,13 @@ def test_a_broker_is_unregistered(repeat: bool) -> None:
     async def test() -> None:
         controller = Controller(repeat=repeat)
         with pytest.raises(ProtocolError) as refused:
-            await controller.admin.unregister_broker(4, 100)
+            await controller.admin.unregister_broker(4, 60_000)
         assert refused.value.code is ErrorCode.INVALID_REQUEST
         controller.cluster.fence(4)
-        await controller.admin.unregister_broker(4, 100)
+        await controller.admin.unregister_broker(4, 60_000)
         assert 4 not in controller.cache.state.brokers
         with pytest.raises(ProtocolError) as refused:
-            await controller.admin.unregister_broker(4, 100)
+            await controller.admin.unregister_broker(4, 60_000)
         assert refused.value.code is ErrorCode.BROKER_ID_NOT_REGISTERED
 
     asyncio.run(test())

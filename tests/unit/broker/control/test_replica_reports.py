@@ -15,6 +15,8 @@ from controller.generated import metadata_pb2 as pb
 from controller.state import PartitionsChanged, TopicRemoved
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.cluster_states import Cluster
+from tests.support.virtual_time import run_on_virtual_time
+from tests.support.waiting import async_wait_until
 
 
 class Harness:
@@ -59,9 +61,7 @@ class Harness:
         self.changed.set()
 
     async def sent_are(self, count: int) -> None:
-        async with asyncio.timeout(5):
-            while len(self.sent) < count:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+        await async_wait_until(lambda: len(self.sent) >= count)
         await asyncio.sleep(0.02)
         assert len(self.sent) == count
 
@@ -81,7 +81,7 @@ def play(story: Callable[[Harness], Awaitable[None]], partitions: int = 2) -> No
         finally:
             running.cancel()
 
-    asyncio.run(run())
+    run_on_virtual_time(run())
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,8 @@ from controller.upgrades import THIS_RELEASE
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from tests.support.cluster_states import Cluster
 from tests.support.fake_controller import CLUSTER, FakeCall, FakeController
+from tests.support.virtual_time import run_on_virtual_time
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 
 def ids(number: int) -> pb.SessionResponse:
@@ -115,10 +117,10 @@ class Harness:
 
 def run(test: Callable[[], Awaitable[None]]) -> None:
     async def bounded() -> None:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             await test()
 
-    asyncio.run(bounded())
+    run_on_virtual_time(bounded())
 
 
 def test_heartbeats_tell_what_is_applied_and_a_change_at_once() -> None:
@@ -224,8 +226,7 @@ def test_an_overdue_controller_is_left_only_for_a_successor() -> None:
         call = await harness.call()
         await harness.searching.wait()
         call.tell(controller_epoch=1, offset=0)
-        while harness.searching.is_set():  # noqa: ASYNC110
-            await asyncio.sleep(0)
+        await async_wait_until(lambda: not harness.searching.is_set(), pause_seconds=0)
         assert not harness.running.done()
         harness.replaced.set()
         assert (await harness.running).code == ErrorCode.NOT_CONTROLLER

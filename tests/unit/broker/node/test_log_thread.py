@@ -6,6 +6,7 @@ import threading
 import pytest
 
 from broker.node import log_thread
+from tests.support.waiting import SECONDS_MAX
 
 
 class Stalled(logging.Handler):
@@ -18,7 +19,7 @@ class Stalled(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         self.entered.set()
-        self.resumed.wait(5)
+        self.resumed.wait(SECONDS_MAX)
         self.lines.append(record.getMessage())
 
 
@@ -32,7 +33,7 @@ def test_a_stalled_log_blocks_nobody_and_reports_what_it_dropped(
         for number in range(6):
             changing[0] = number
             root.error("%s", changing)
-            output.entered.wait(5)
+            output.entered.wait(SECONDS_MAX)
         assert output.lines == []
         output.resumed.set()
     assert [line for line in output.lines if line[0] == "["] == ["[0]", "[1]", "[2]", "[3]"]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from broker.common.internal.stream import StreamClosed
 from broker.control.metadata_cache import MetadataCache
@@ -35,14 +35,21 @@ LAG_MS_MAX = 1_000
 BROKERS = {id: BrokerView(id * 10, True) for id in (1, 2, 3)}
 
 
-def make_logs(node_id: int, vfs: MemoryVfs, clock: ManualClock) -> LogManager:
+def make_logs(
+    node_id: int,
+    vfs: MemoryVfs,
+    clock: ManualClock,
+    *,
+    paths: Sequence[str] = ("/logs",),
+    store: MemoryStore | None = None,
+) -> LogManager:
     logs = LogManager.open(
-        ["/logs"],
+        paths,
         cluster_id="cluster",
         node_id=node_id,
         clock=clock,
         vfs=vfs,
-        checkpoints=Checkpoints(MemoryStore()),
+        checkpoints=Checkpoints(MemoryStore() if store is None else store),
     )
     logs.mark_running(node_id * 10)
     return logs
@@ -61,11 +68,11 @@ def open_queued(manager) -> None:
 class Host:
     """PartitionHost that notes what it is asked."""
 
-    def __init__(self, node_id: int = 1) -> None:
+    def __init__(self, node_id: int = 1, *, paths: Sequence[str] = ("/logs",)) -> None:
         self.node_id = node_id
         self.clock = ManualClock()
         self.vfs = MemoryVfs()
-        self.logs = make_logs(node_id, self.vfs, self.clock)
+        self.logs = make_logs(node_id, self.vfs, self.clock, paths=paths)
         self.tail_budget = TailBudget(1 << 20)
         self.remote_tier = NoRemoteTier(MetadataCache())
         self.proposals: list[IsrChange] = []

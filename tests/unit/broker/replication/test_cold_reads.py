@@ -12,6 +12,7 @@ from storage.slices import LogSlice
 from storage.vfs import OsVfs
 from storage.vfs.interface import OpenMode, Vfs, VfsFile
 from tests.support.memory_vfs import MemoryVfs
+from tests.support.waiting import SECONDS_MAX
 
 
 def file_of(vfs: Vfs, path: str) -> VfsFile:
@@ -23,7 +24,7 @@ def file_of(vfs: Vfs, path: str) -> VfsFile:
 async def read(reads: ColdReads, found: LogSlice) -> bytes | OSError:
     future: asyncio.Future[bytes | OSError] = asyncio.get_running_loop().create_future()
     reads.read(found, future.set_result)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(SECONDS_MAX):
         return await future
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from itertools import count
 
 import pytest
 
@@ -16,86 +15,14 @@ from broker.replication.disk_delay import (
     DelayHistory,
     DiskDelay,
 )
-from broker.replication.follower_session import FollowerSession
-from broker.replication.progress import PartitionView
-from broker.replication.settings import ReplicationSettings
-from broker.replication.throttle import Throttle
 from ottla.core.errors import ProtocolError
 from tests.integration.replication_harness import wait_written
 from tests.support.disk import hold_writes, write
-from tests.unit.broker.replication.replication_support import (
-    Host,
-    Woken,
-    batch_of,
-    fill,
-    lead,
-    leader_session,
-)
+from tests.unit.broker.replication.replicating_brokers import Brokers
+from tests.unit.broker.replication.replication_support import batch_of, fill, lead
 
 SLOW = DiskDelay(400, 400)
 FAST = DiskDelay()
-
-
-class Brokers:
-    """Broker 1 leads two partitions, the others follow. Messages travel in `talk`."""
-
-    def __init__(self, replicas=(1, 2, 3), min_insync=2, **credit) -> None:
-        self.hosts = {node: Host(node) for node in replicas}
-        self.all = {
-            node: [host.partition(i, replicas=replicas, min_insync=min_insync) for i in (0, 1)]
-            for node, host in self.hosts.items()
-        }
-        self.of = {node: partitions[0] for node, partitions in self.all.items()}
-        self.leader = self.of[1]
-        self.leader.machine.replica_lag_ms_max = 30_000
-        self.proposals = self.hosts[1].proposals
-        self.streams = {}
-        for node in replicas[1:]:
-            session = FollowerSession(
-                1,
-                broker_epoch=lambda node=node: 10 * node,
-                settings=ReplicationSettings(node, "cluster"),
-                clock=self.hosts[node].clock,
-                wake=Woken(),
-                requests=count(1),
-                elsewhere=print,
-                throttle=Throttle(1 << 60),
-            )
-            self.hosts[node].on_follower_wrote = session.note_written
-            at_leader = leader_session(self.hosts[1], *self.all[1], follower_id=node, **credit)
-            self.streams[node] = (session, at_leader)
-            for partition in self.all[node]:
-                session.follow(partition)
-        self.talk()
-
-    def talk(self) -> None:
-        for _ in range(6):
-            for session, at_leader in self.streams.values():
-                if (message := session.next_message()) is not None:
-                    at_leader.receive(message)
-                if (parts := at_leader.next_message()) is not None:
-                    session.receive(b"".join(parts))
-
-    def measure(self, delay: DiskDelay, *nodes: int) -> None:
-        for node in nodes:
-            self.hosts[node].delay = delay
-            if node != 1:
-                self.streams[node][0].note_disk_delay(self.of[node])
-        self.wait(0)
-
-    def wait(self, milliseconds: int) -> None:
-        for host in self.hosts.values():
-            host.clock.advance(milliseconds)
-        self.talk()
-        self.leader.tick()
-
-    def proposed(self) -> list[list[int]]:
-        return [[member for member, _ in change.isr] for change in self.proposals]
-
-    def accept(self) -> None:
-        machine, isr = self.leader.machine, tuple(self.proposed()[-1])
-        view = PartitionView(1, 0, machine.partition_epoch + 1, machine.replicas, isr)
-        self.leader.isr_accepted(self.proposals.pop(), view)
 
 
 @pytest.mark.parametrize(("slow", "left"), [(3, [1, 2]), (1, [2, 3])])

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from broker.replication.send_queue import SHARED_MS
+from tests.unit.broker.replication.replicating_brokers import Brokers
 from tests.unit.broker.replication.replication_support import fill
-from tests.unit.broker.replication.test_disk_delay import Brokers
 
 LARGE = bytes(200_000)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -25,7 +25,8 @@ from storage.log import Log
 from tests.support.cluster_states import Cluster
 from tests.support.disk import Disk, fill, read_all
 from tests.support.in_loop import in_loop
-from tests.unit.broker.replication.test_manager import Controller
+from tests.support.replica_manager import Controller
+from tests.support.waiting import async_wait_until
 
 
 @asynccontextmanager
@@ -34,35 +35,29 @@ async def refused(host: str, port: int) -> AsyncIterator[Any]:
     yield
 
 
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(20):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
-
-
 @dataclass
 class Broker:
     """Broker 1 while it runs."""
 
-    world: World
+    node: StoredNode
     metadata: MetadataCache
     controller: Controller
     replicas: ReplicaManager
 
     def learn(self) -> None:
-        cluster = self.world.cluster
+        cluster = self.node.cluster
         state, offset = decode_snapshot(encode_snapshot(cluster.state, cluster.index))
         self.metadata.install(state, offset, 1)
 
     async def log(self, name: str = "t") -> Log:
-        topic_id = self.world.cluster.state.topic_ids[name]
-        await until(
+        topic_id = self.node.cluster.state.topic_ids[name]
+        await async_wait_until(
             lambda: (one := self.replicas.maybe_partition(name, 0)) and one.topic_id == topic_id
         )
         return self.replicas.partition(name, 0).usable_log
 
 
-class World:
+class StoredNode:
     """The metadata of two brokers, and the disk of the first."""
 
     def __init__(self, level: int = 27) -> None:
@@ -97,7 +92,7 @@ class World:
         broker.learn()
         task = asyncio.create_task(replicas.run())
         try:
-            await until(replicas.opened.is_set)
+            await async_wait_until(replicas.opened.is_set)
             if is_unfenced:
                 controller.unfenced.set()
             yield broker
@@ -125,107 +120,107 @@ def quick_checks(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_a_topic_that_was_deleted_meanwhile_leaves_the_disk(
     is_created_again: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
-    world = World()
-    await world.filled()
-    world.delete(undelete_ms=0)
+    node = StoredNode()
+    await node.filled()
+    node.delete(undelete_ms=0)
     if is_created_again:
-        world.cluster.topic("t", [1])
-    async with world.running() as broker:
-        await until(lambda: "t-0-delete" in world.folders())
-        await world.disk.manager.housekeeping.do_round()
-        assert world.folders() == ["t-0"] * is_created_again
+        node.cluster.topic("t", [1])
+    async with node.running() as broker:
+        await async_wait_until(lambda: "t-0-delete" in node.folders())
+        await node.disk.manager.housekeeping.do_round()
+        assert node.folders() == ["t-0"] * is_created_again
         assert not is_created_again or (await broker.log()).log_end_offset == 0
     assert "is removed: its topic is deleted" in caplog.text
 
 
 @in_loop
 async def test_a_folder_of_an_unknown_topic_stays_until_a_new_topic_needs_its_name() -> None:
-    world = World()
-    await world.filled()
-    world.cluster = Cluster(2)
-    async with world.running() as broker:
-        await until(lambda: [*world.disk.manager.problems()])
-        (problem,) = world.disk.manager.problems()
+    node = StoredNode()
+    await node.filled()
+    node.cluster = Cluster(2)
+    async with node.running() as broker:
+        await async_wait_until(lambda: [*node.disk.manager.problems()])
+        (problem,) = node.disk.manager.problems()
         assert problem.kind is ProblemKind.UNKNOWN_LOGS
         assert "/data/t-0" in problem.cause
-        assert world.folders() == ["t-0"]
-        world.cluster.fence(2)  # so that the new topic has another id
-        world.cluster.topic("t", [1])
+        assert node.folders() == ["t-0"]
+        node.cluster.fence(2)  # so that the new topic has another id
+        node.cluster.topic("t", [1])
         broker.learn()
-        await until(lambda: world.folders() == ["t-0", "t-0-stray"])
-        await until(lambda: not [*world.disk.manager.problems()])
+        await async_wait_until(lambda: node.folders() == ["t-0", "t-0-stray"])
+        await async_wait_until(lambda: not [*node.disk.manager.problems()])
 
 
 @in_loop
 async def test_an_open_log_that_the_metadata_forgets_stays_on_the_disk() -> None:
-    world = World()
-    await world.filled()
-    async with world.running() as broker:
-        index = world.cluster.index
-        world.cluster = Cluster(2)
-        world.cluster.index = index
+    node = StoredNode()
+    await node.filled()
+    async with node.running() as broker:
+        index = node.cluster.index
+        node.cluster = Cluster(2)
+        node.cluster.index = index
         broker.learn()
-        await until(lambda: [*world.disk.manager.problems()])
-        assert world.folders() == ["t-0"]
-        world.disk.vfs.rmtree("/data/t-0")
-        await until(lambda: not [*world.disk.manager.problems()])
+        await async_wait_until(lambda: [*node.disk.manager.problems()])
+        assert node.folders() == ["t-0"]
+        node.disk.vfs.rmtree("/data/t-0")
+        await async_wait_until(lambda: not [*node.disk.manager.problems()])
 
 
 @in_loop
 async def test_below_level_27_an_unknown_folder_is_set_aside_once_metadata_has_caught_up() -> None:
-    world = World(level=26)
-    await world.filled()
-    world.delete()
-    async with world.running(is_unfenced=False) as broker:
-        await world.disk.manager.housekeeping.do_round()
-        assert world.folders() == ["t-0"]
+    node = StoredNode(level=26)
+    await node.filled()
+    node.delete()
+    async with node.running(is_unfenced=False) as broker:
+        await node.disk.manager.housekeeping.do_round()
+        assert node.folders() == ["t-0"]
         broker.controller.unfenced.set()
-        await until(lambda: world.folders() == ["t-0-stray"])
+        await async_wait_until(lambda: node.folders() == ["t-0-stray"])
 
 
 @pytest.mark.parametrize("name", ["t", "other"])
 @pytest.mark.parametrize("away", ["never", "at the deletion", "in between", "all the time"])
 @in_loop
 async def test_an_undeleted_log_has_its_records_and_its_start(away: str, name: str) -> None:
-    world = World()
-    topic_id = world.cluster.topic("t", [1]).topic_id
+    node = StoredNode()
+    topic_id = node.cluster.topic("t", [1]).topic_id
 
     async def check(broker: Broker) -> None:
         log = await broker.log(name)
         assert [header.base_offset for header in read_all(log)] == [2, 3, 4]
-        assert world.folders() == [f"{name}-0"]
+        assert node.folders() == [f"{name}-0"]
 
-    async with world.running() as broker:
+    async with node.running() as broker:
         fill(await broker.log(), 5)
         (await broker.log()).log_start_offset = 2
         if away in ("never", "in between"):
-            world.delete()
+            node.delete()
             broker.learn()
-            await until(lambda: world.folders() == ["t-0-kept"])
+            await async_wait_until(lambda: node.folders() == ["t-0-kept"])
         if away == "never":
-            world.undelete(topic_id, name)
+            node.undelete(topic_id, name)
             broker.learn()
             await check(broker)
     if away in ("at the deletion", "all the time"):
-        world.delete()
+        node.delete()
     if away == "at the deletion":
-        async with world.running():
-            await until(lambda: world.folders() == ["t-0-kept"])
+        async with node.running():
+            await async_wait_until(lambda: node.folders() == ["t-0-kept"])
     if away != "never":
-        world.undelete(topic_id, name)
-    async with world.running() as broker:
-        assert world.disk.manager.directories[0].stop_state is StopState.CLEAN
+        node.undelete(topic_id, name)
+    async with node.running() as broker:
+        assert node.disk.manager.directories[0].stop_state is StopState.CLEAN
         await check(broker)
 
 
 @in_loop
 async def test_one_change_can_undelete_a_topic_and_give_its_name_to_another() -> None:
-    world = World()
-    topic_id = await world.filled()
-    async with world.running() as broker:
-        world.delete()
-        world.cluster.topic("t", [1])
-        world.undelete(topic_id, "old")
+    node = StoredNode()
+    topic_id = await node.filled()
+    async with node.running() as broker:
+        node.delete()
+        node.cluster.topic("t", [1])
+        node.undelete(topic_id, "old")
         broker.learn()
         assert (await broker.log("old")).log_end_offset == 5
         assert (await broker.log("t")).log_end_offset == 0
@@ -233,54 +228,54 @@ async def test_one_change_can_undelete_a_topic_and_give_its_name_to_another() ->
 
 @in_loop
 async def test_a_kept_folder_is_synced_and_goes_when_its_topic_is_purged() -> None:
-    world = World()
-    topic_id = world.cluster.topic("t", [1]).topic_id
-    async with world.running() as broker:
+    node = StoredNode()
+    topic_id = node.cluster.topic("t", [1]).topic_id
+    async with node.running() as broker:
         log = await broker.log()
         fill(log, 5)
-        world.delete()
+        node.delete()
         broker.learn()
-        await until(lambda: world.folders() == ["t-0-kept"])
+        await async_wait_until(lambda: node.folders() == ["t-0-kept"])
         assert log.recovery_point == 5
-        world.delete(deleted_name("t", topic_id))
+        node.delete(deleted_name("t", topic_id))
         broker.learn()
-        await until(lambda: world.folders() == ["t-0-delete"])
-        assert world.disk.manager.checkpoints.log(log.key) is None
+        await async_wait_until(lambda: node.folders() == ["t-0-delete"])
+        assert node.disk.manager.checkpoints.log(log.key) is None
 
 
 @in_loop
 async def test_a_filling_disk_takes_the_oldest_deleted_topic_and_no_more() -> None:
-    world = World()
+    node = StoredNode()
     for name in ("a", "b", "c"):
-        await world.filled(name=name, size=10_000)
-    world.delete("b")
-    world.delete("a")
-    async with world.running():
-        await until(lambda: world.folders() == ["a-0-kept", "b-0-kept", "c-0"])
-        vfs = world.disk.vfs
+        await node.filled(name=name, size=10_000)
+    node.delete("b")
+    node.delete("a")
+    async with node.running():
+        await async_wait_until(lambda: node.folders() == ["a-0-kept", "b-0-kept", "c-0"])
+        vfs = node.disk.vfs
         vfs.capacity = vfs.used_bytes() + folder_cleanup.MARGIN_BYTES_MIN - 1
-        await until(lambda: world.folders() == ["a-0-kept", "c-0"])
+        await async_wait_until(lambda: node.folders() == ["a-0-kept", "c-0"])
         await asyncio.sleep(0.05)
-        assert world.folders() == ["a-0-kept", "c-0"]
+        assert node.folders() == ["a-0-kept", "c-0"]
 
 
-async def without_folder(world: World, *replicas: int) -> bytes:
-    topic_id = await world.filled(*replicas)
-    world.delete()
-    world.disk.vfs.rmtree("/data/t-0")
-    world.undelete(topic_id)
+async def without_folder(node: StoredNode, *replicas: int) -> bytes:
+    topic_id = await node.filled(*replicas)
+    node.delete()
+    node.disk.vfs.rmtree("/data/t-0")
+    node.undelete(topic_id)
     return topic_id
 
 
 @in_loop
 async def test_a_replica_without_its_folder_follows_one_that_has_the_records() -> None:
-    world = World()
-    topic_id = await without_folder(world, 1, 2)
-    assert world.cluster.partition().leader_id == 1
-    async with world.running() as broker:
+    node = StoredNode()
+    topic_id = await without_folder(node, 1, 2)
+    assert node.cluster.partition().leader_id == 1
+    async with node.running() as broker:
         assert broker.replicas.replica_states() == {(topic_id, 0): ReplicaState.DAMAGED}
         assert not broker.replicas.partitions
-        world.cluster.tell(1, pb.REPLICA_STATE_DAMAGED)
+        node.cluster.tell(1, pb.REPLICA_STATE_DAMAGED)
         broker.learn()
         assert (await broker.log()).log_end_offset == 0
         assert not broker.replicas.partition("t", 0).is_leader
@@ -289,19 +284,19 @@ async def test_a_replica_without_its_folder_follows_one_that_has_the_records() -
 
 @in_loop
 async def test_the_last_replica_without_its_folder_leads_only_if_the_loss_is_accepted() -> None:
-    world = World()
-    await without_folder(world, 1)
-    async with world.running() as broker:
-        world.cluster.tell(1, pb.REPLICA_STATE_DAMAGED)
+    node = StoredNode()
+    await without_folder(node, 1)
+    async with node.running() as broker:
+        node.cluster.tell(1, pb.REPLICA_STATE_DAMAGED)
         broker.learn()
         assert not broker.replicas.replica_states()
-        world.cluster.tell(1, pb.REPLICA_STATE_ABLE)
-    async with world.running() as broker:
-        assert world.cluster.partition().leader_id is None
-        assert world.folders() == []
+        node.cluster.tell(1, pb.REPLICA_STATE_ABLE)
+    async with node.running() as broker:
+        assert node.cluster.partition().leader_id is None
+        assert node.folders() == []
         (problem,) = broker.replicas.problems()
         assert (problem.kind, "t-0" in problem.cause) == (ProblemKind.UNDELETED_LOG_MISSING, True)
-        world.cluster.do(elect_leaders=pb.ElectLeaders(unclean=True, all=True))
+        node.cluster.do(elect_leaders=pb.ElectLeaders(unclean=True, all=True))
         broker.learn()
         await broker.log()
         assert broker.replicas.partition("t", 0).is_leader

@@ -20,6 +20,7 @@ from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.throttle import UNLIMITED, Throttle
 from broker.replication.transport import PROTOCOL_VERSION, ReplicaStream
+from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.replication.replication_support import (
     TOPIC_ID,
     Host,
@@ -194,7 +195,7 @@ def test_a_cancellation_is_never_taken_for_a_lost_stream() -> None:
         await reading.wait()
         await settled()
         task.cancel()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             await asyncio.wait([task])
         assert task.cancelled()
 
@@ -270,7 +271,7 @@ def test_a_stream_without_partitions_is_closed() -> None:
             await leader.write(frames.frame(frames.HEARTBEAT, 0))
             await settled()
             host.clock.advance(SETTINGS.idle_ms_max // 4)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(SECONDS_MAX):
             while not leader.closed:
                 with suppress(StreamClosed):
                     await leader.read()

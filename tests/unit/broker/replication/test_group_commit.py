@@ -8,6 +8,7 @@ import pytest
 from broker.replication.group_commit import GroupCommit
 from broker.replication.partition import Partition
 from storage.work_counts import WorkCounts
+from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.replication.replication_support import Host, fill
 
 
@@ -115,7 +116,7 @@ def test_a_flush_that_found_no_descriptor_is_retried(monkeypatch: pytest.MonkeyP
         fill(partition, b"one")
         host.vfs.fail("fsync_dir", errno.EMFILE)
         group_commit.request(partition)
-        await asyncio.wait_for(done.wait(), 10)
+        await asyncio.wait_for(done.wait(), SECONDS_MAX)
         assert host.failed == [partition]
         assert partition.usable_log.recovery_point == 1
         task.cancel()

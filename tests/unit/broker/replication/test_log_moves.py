@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -20,8 +19,8 @@ from storage.log import Log
 from storage.manager import LogManager
 from tests.support.disk import SMALL, TOPIC_ID, append, batch, read_all, replicated
 from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.waiting import attempts
 
-SECONDS_MAX = 10.0
 KEY = (TOPIC_ID, 0)
 ONE, TWO = "/one", "/two"
 
@@ -104,11 +103,11 @@ class Broker:
             self.moves._woken = asyncio.Event()  # each run has an event loop of its own
             task = asyncio.ensure_future(self.moves.run())
             try:
-                deadline = time.monotonic() + SECONDS_MAX
-                while self.moves._wanted or self.manager.moving.interrupted:
+                for _ in attempts("the end of all moves", pause_seconds=0):
+                    if not (self.moves._wanted or self.manager.moving.interrupted):
+                        break
                     await asyncio.sleep(0)
                     meanwhile()
-                    assert time.monotonic() < deadline
                     if task.done():
                         break
             finally:

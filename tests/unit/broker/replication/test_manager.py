@@ -2,118 +2,34 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
 import storage.manager
-from broker.common.internal.stream import StreamClosed
-from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import ReplicaState
 from broker.replication.interfaces import IsrProposal, LeadershipChange
-from broker.replication.manager import ReplicaManager
-from broker.replication.settings import ReplicationSettings
-from broker.replication.transport import ReplicaStream
 from controller.state import (
     BrokerRegistration,
     ClusterState,
     ConfigsChanged,
-    PartitionMetadata,
     PartitionsChanged,
-    Record,
     TopicCreated,
     TopicRemoved,
 )
-from ottla.core.clock import ManualClock
 from ottla.core.errors import DecodeError, ProtocolError
 from storage.log import Log
 from tests.support.memory_vfs import MemoryVfs
-from tests.unit.broker.replication.replication_support import (
-    TOPIC_ID,
-    batch_of,
-    make_logs,
-    open_queued,
-    settled,
-)
-
-
-class Controller:
-    def __init__(self) -> None:
-        self.broker_epoch: int | None = 10
-        self.unfenced = asyncio.Event()
-        self.proposals: list[IsrProposal] = []
-
-    async def alter_partition(self, proposal: IsrProposal) -> PartitionMetadata:
-        self.proposals.append(proposal)
-        await asyncio.Event().wait()
-        raise AssertionError
-
-
-class Node:
-    """A replica manager of broker 1; every dial fails and is noted."""
-
-    def __init__(self, vfs: MemoryVfs) -> None:
-        self.clock = ManualClock()
-        self.logs = make_logs(1, vfs, self.clock)
-        self.metadata = MetadataCache()
-        self.controller = Controller()
-        self.dialled: list[tuple[str, int]] = []
-        self.opens_at_once = True
-
-        @asynccontextmanager
-        async def dial(host: str, port: int) -> AsyncIterator[ReplicaStream]:
-            self.dialled.append((host, port))
-            raise StreamClosed("nobody there")
-            yield
-
-        self.manager = ReplicaManager(
-            self.logs,
-            self.metadata,
-            self.controller,
-            ReplicationSettings(1, "cluster"),
-            self.clock,
-            dial=dial,
-        )
-
-    def tell(self, *records: Record) -> None:
-        """Apply the records. If that queues one or two logs, open them without the thread."""
-        logs = self.manager._replica_logs
-        was_idle = not logs.waiting
-        self.metadata.apply(records, self.metadata.offset + 1, 1)
-        if was_idle and self.opens_at_once and len(logs._queue) <= 2 and not logs.failed:
-            open_queued(self.manager)
-
-
-@asynccontextmanager
-async def running(vfs: MemoryVfs | None = None) -> AsyncIterator[Node]:
-    node = Node(vfs or MemoryVfs())
-    task = asyncio.create_task(node.manager.run())
-    await settled()
-    try:
-        yield node
-    finally:
-        task.cancel()
-        await asyncio.wait([task])
-        node.logs.close()
+from tests.support.replica_manager import Node, partition, running, topic
+from tests.support.waiting import SECONDS_MAX, async_wait_until
+from tests.unit.broker.replication.replication_support import TOPIC_ID, batch_of, settled
 
 
 def broker(broker_id: int) -> BrokerRegistration:
     return BrokerRegistration(
         broker_id, broker_id * 10, bytes(16), (), f"host{broker_id}", 9, None, False, False, ()
     )
-
-
-def partition(
-    index: int = 0, *, leader: int | None = 1, epoch: int = 0, replicas: tuple[int, ...] = (1, 2)
-) -> PartitionMetadata:
-    return PartitionMetadata(TOPIC_ID, index, replicas, replicas, leader, epoch, epoch)
-
-
-def topic(*partitions: PartitionMetadata) -> tuple[Record, ...]:
-    return (TopicCreated("topic", TOPIC_ID, False), PartitionsChanged(TOPIC_ID, partitions))
 
 
 def test_a_new_topic_can_be_written_when_its_logs_are_open() -> None:
@@ -148,7 +64,7 @@ def test_logs_are_open_before_the_broker_calls_itself_ready() -> None:
                 state.replay(record)
             node.metadata.install(state, 10, 1)
             assert not node.manager.opened.is_set()
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(SECONDS_MAX):
                 await node.manager.opened.wait()
             assert len(node.manager.partitions) == 5
 
@@ -173,7 +89,7 @@ def test_a_setting_that_changes_while_the_log_is_opened_is_taken_over() -> None:
             loop = asyncio.get_running_loop()
             node.logs.open_log = open_log  # type: ignore[method-assign]
             node.metadata.install(state, 10, 1)
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(SECONDS_MAX):
                 await node.manager.opened.wait()
             assert node.manager.partition("topic", 0).durable
 
@@ -189,7 +105,7 @@ def test_what_was_appended_before_a_topic_became_durable_is_synced_then() -> Non
             loop, synced = asyncio.get_running_loop(), asyncio.Event()
             led.usable_log.flush = lambda: loop.call_soon_threadsafe(synced.set)  # type: ignore[assignment, method-assign]
             node.tell(ConfigsChanged("topic", "topic", {"flush.messages": "1"}))
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(SECONDS_MAX):
                 await synced.wait()
 
     asyncio.run(story())
@@ -215,9 +131,7 @@ def test_what_is_not_here() -> None:
 
 
 async def opened(node: Node, count: int) -> None:
-    async with asyncio.timeout(5):
-        while len(node.manager.partitions) < count:  # noqa: ASYNC110 — threads have no event
-            await asyncio.sleep(0)
+    await async_wait_until(lambda: len(node.manager.partitions) >= count, pause_seconds=0)
 
 
 def test_many_partitions_are_opened_off_the_loop() -> None:
@@ -261,7 +175,7 @@ def test_a_topic_made_anew_waits_while_the_old_log_of_its_name_is_opened(
             def opened_log(**options: Any) -> Log:
                 if options["topic_id"] == TOPIC_ID:
                     loop.call_soon_threadsafe(make_anew)
-                    assert told.wait(5)
+                    assert told.wait(SECONDS_MAX)
                 return Log(**options)
 
             monkeypatch.setattr(storage.manager, "Log", opened_log)
@@ -270,8 +184,7 @@ def test_a_topic_made_anew_waits_while_the_old_log_of_its_name_is_opened(
                 state.replay(record)
             node.metadata.install(state, 10, 1)
             await opened(node, 1)
-            while node.manager._replica_logs.waiting:  # noqa: ASYNC110
-                await asyncio.sleep(0)
+            await async_wait_until(lambda: not node.manager._replica_logs.waiting, pause_seconds=0)
             new = node.manager.partition("topic", 0)
             assert (new.topic_id, new.log_end_offset) == (again, 0)
             assert vfs.exists(new.usable_log.segments[0].path + ".log")
@@ -431,7 +344,7 @@ def test_strays_are_renamed_once_metadata_has_caught_up() -> None:
             await settled()
             assert "topic-0" in vfs.listdir("/logs")
             node.controller.unfenced.set()
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(SECONDS_MAX):
                 while "topic-0" in vfs.listdir("/logs"):
                     await settled()
             assert any(name.endswith("-stray") for name in vfs.listdir("/logs"))
@@ -474,11 +387,8 @@ def test_a_damaged_replica_goes_through_the_controller_to_a_new_log() -> None:
             assert node.manager.replica_states() == {key: ReplicaState.DAMAGED}
             after = replace(partition(0, leader=2, epoch=1), isr=(2,), offline_replicas=(1,))
             node.tell(PartitionsChanged(TOPIC_ID, (after,)))
-            async with asyncio.timeout(5):
-                while node.manager.replica_states():  # noqa: ASYNC110
-                    await asyncio.sleep(0.001)
-                while node.manager.partition_by_id(*key) is found:  # noqa: ASYNC110
-                    await asyncio.sleep(0.001)
+            await async_wait_until(lambda: not node.manager.replica_states())
+            await async_wait_until(lambda: node.manager.partition_by_id(*key) is not found)
             again = node.manager.partition("topic", 0)
             assert again is not found
             assert again.log_end_offset == 0

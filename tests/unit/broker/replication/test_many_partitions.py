@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import weakref
-from collections.abc import Callable
 from dataclasses import replace
 from unittest import mock
 
@@ -22,8 +21,9 @@ from controller.state import (
     TopicRemoved,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
+from tests.support.replica_manager import lead, led, partition, running, topic
+from tests.support.waiting import async_wait_until
 from tests.unit.broker.replication.replication_support import TOPIC_ID, batch_of
-from tests.unit.broker.replication.test_manager import Node, partition, running, topic
 
 COUNT = 260
 """More than one turn of the event loop updates."""
@@ -32,28 +32,13 @@ NEW_LEADERS = PartitionsChanged(
 )
 
 
-async def until(is_done: Callable[[], bool]) -> None:
-    async with asyncio.timeout(30):
-        while not is_done():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
-
-
-async def lead(node: Node, count: int, isr: tuple[int, ...] = (1, 2)) -> None:
-    node.tell(*topic(*(replace(partition(index), isr=isr) for index in range(count))))
-    await until(lambda: led(node) == count)
-
-
-def led(node: Node) -> int:
-    return sum(one.is_leader for one in node.manager.partitions)
-
-
 def test_a_large_delta_is_applied_in_several_turns() -> None:
     async def story() -> None:
         async with running() as node:
             await lead(node, COUNT)
             node.tell(NEW_LEADERS)
             assert 0 < led(node) < COUNT
-            await until(lambda: led(node) == 0)
+            await async_wait_until(lambda: led(node) == 0)
 
     asyncio.run(story())
 
@@ -81,7 +66,7 @@ def test_a_topic_that_is_being_removed_gets_no_records_of_its_successor() -> Non
             node.tell(TopicRemoved(TOPIC_ID), created, PartitionsChanged(new_id, new))
             assert 0 < len(node.logs.logs()) < COUNT
             assert node.manager.maybe_partition("topic", COUNT - 1) is None
-            await until(lambda: led(node) == COUNT)
+            await async_wait_until(lambda: led(node) == COUNT)
             assert {log.topic_id for log in node.logs.logs()} == {new_id}
 
     asyncio.run(story())
@@ -95,7 +80,7 @@ def test_every_partition_has_its_turn_to_shrink_its_isr(monkeypatch: pytest.Monk
         async with running() as node:
             await lead(node, 7)
             node.clock.advance(31_000)
-            await until(lambda: len(node.controller.proposals) == 7)
+            await async_wait_until(lambda: len(node.controller.proposals) == 7)
 
     asyncio.run(story())
 
@@ -116,7 +101,7 @@ def test_a_refused_change_does_not_wait_for_its_turn(monkeypatch: pytest.MonkeyP
             await lead(node, 1)
             node.clock.advance(31_000)
             node.manager.partition("topic", 0).tick()
-            await until(lambda: len(node.controller.proposals) > 1)
+            await async_wait_until(lambda: len(node.controller.proposals) > 1)
 
     asyncio.run(story())
 
@@ -129,7 +114,7 @@ def test_a_removed_replica_is_freed_without_the_garbage_collector() -> None:
             logs = [weakref.ref(log) for log in node.logs.logs()]
             node.tell(TopicRemoved(TOPIC_ID))
             await node.logs.housekeeping.do_round()
-            await until(lambda: [log() for log in logs] == [None, None])
+            await async_wait_until(lambda: [log() for log in logs] == [None, None])
 
     gc.disable()
     try:

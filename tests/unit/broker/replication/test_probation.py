@@ -22,7 +22,7 @@ from tests.unit.broker.replication.replication_support import TOPIC_ID, Host, fi
 END = 3
 
 
-class World:
+class RestartedLeader:
     def __init__(self, stop_state: StopState = StopState.PROCESS_CRASH) -> None:
         self.host = Host()
         self.host.logs.directories[0].stop_state = stop_state
@@ -62,58 +62,58 @@ class World:
 
 
 def test_a_leader_with_a_shorter_log_than_an_eligible_replica_resigns() -> None:
-    world = World()
-    assert world.refuses(2, END + 1)
-    assert world.unproven.states() == {(TOPIC_ID, 0): ReplicaState.OFFLINE}
-    assert world.changed.is_set()
-    world.host.clock.advance(WAIT_MS)
-    assert world.refuses(3, 1)
-    world.publish(isr=(2,), elr=())
-    assert world.unproven.states() == {}
-    world.replica.check_leader(-1, may_follow=True)
+    leader = RestartedLeader()
+    assert leader.refuses(2, END + 1)
+    assert leader.unproven.states() == {(TOPIC_ID, 0): ReplicaState.OFFLINE}
+    assert leader.changed.is_set()
+    leader.host.clock.advance(WAIT_MS)
+    assert leader.refuses(3, 1)
+    leader.publish(isr=(2,), elr=())
+    assert leader.unproven.states() == {}
+    leader.replica.check_leader(-1, may_follow=True)
 
 
 def test_a_leader_that_resigned_truncates_nobody_until_it_applies_the_change() -> None:
-    world = World()
-    assert world.refuses(2, END + 1)
-    world.publish(isr=(2,), elr=(), applied=False)
-    assert world.refuses(2, END + 1)
+    leader = RestartedLeader()
+    assert leader.refuses(2, END + 1)
+    leader.publish(isr=(2,), elr=(), applied=False)
+    assert leader.refuses(2, END + 1)
 
 
 def test_readers_and_other_followers_wait_for_an_eligible_replica() -> None:
-    world = World()
-    assert world.refuses(3, 1)
+    leader = RestartedLeader()
+    assert leader.refuses(3, 1)
     with pytest.raises(ProtocolError):
-        world.replica.check_leader(-1)
-    assert not world.refuses(2, END)
-    assert not world.refuses(3, END + 1)
-    world.replica.check_leader(-1)
-    assert world.unproven.states() == {}
+        leader.replica.check_leader(-1)
+    assert not leader.refuses(2, END)
+    assert not leader.refuses(3, END + 1)
+    leader.replica.check_leader(-1)
+    assert leader.unproven.states() == {}
 
 
 def test_the_wait_ends_if_no_log_is_longer() -> None:
-    world = World()
-    world.host.clock.advance(WAIT_MS)
-    world.replica.check_leader(-1)
-    assert not world.refuses(3, END)
+    leader = RestartedLeader()
+    leader.host.clock.advance(WAIT_MS)
+    leader.replica.check_leader(-1)
+    assert not leader.refuses(3, END)
 
 
 def test_a_longer_log_is_kept_for_as_long_as_another_replica_is_eligible() -> None:
-    world = World()
-    world.host.clock.advance(100 * WAIT_MS)
-    fill(world.replica, b"acks=1", b"hides nothing")
-    assert world.refuses(3, END + 1)
-    assert world.unproven.states() == {}
-    world.publish(isr=(1,), elr=())
-    assert not world.refuses(3, END + 1)
+    leader = RestartedLeader()
+    leader.host.clock.advance(100 * WAIT_MS)
+    fill(leader.replica, b"acks=1", b"hides nothing")
+    assert leader.refuses(3, END + 1)
+    assert leader.unproven.states() == {}
+    leader.publish(isr=(1,), elr=())
+    assert not leader.refuses(3, END + 1)
 
 
 def test_a_clean_stop_needs_no_probation() -> None:
-    assert not World(StopState.CLEAN).refuses(3, END + 1)
+    assert not RestartedLeader(StopState.CLEAN).refuses(3, END + 1)
 
 
 def test_a_replica_that_was_in_sync_since_the_crash_needs_no_probation() -> None:
-    world = World()
-    world.publish(isr=(2, 1), elr=())
-    world.publish(isr=(1,), elr=(2,))
-    assert not world.refuses(3, END + 1)
+    leader = RestartedLeader()
+    leader.publish(isr=(2, 1), elr=())
+    leader.publish(isr=(1,), elr=(2,))
+    assert not leader.refuses(3, END + 1)

@@ -10,13 +10,14 @@ from broker.replication.partition import Partition
 from broker.replication.record_deletion import HIGH_WATERMARK, delete_before
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
+from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.replication.replication_support import Host, fill, lead
-from tests.unit.broker.replication.test_follower_session import Pair
+from tests.unit.broker.replication.session_pair import Pair
 
 
 def run(story: Callable[[], Awaitable[None]]) -> None:
     async def main() -> None:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             await story()
 
     asyncio.run(main())

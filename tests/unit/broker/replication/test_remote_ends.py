@@ -14,8 +14,7 @@ from broker.generated.high_watermarks_pb2 import TellResponse
 from broker.replication import remote_ends
 from broker.replication.remote_ends import HighWatermarkService, RemoteEnds
 from tests.support.in_loop import in_loop
-
-SECONDS_MAX = 20.0
+from tests.support.waiting import async_wait_until
 
 
 class Leader:
@@ -44,15 +43,14 @@ class Nodes:
 
     async def page(self, count: int, is_so: Callable[[list[int | None]], bool]) -> None:
         """Pages are made until one of `orders` 0 to `count` - 1 is as it should be."""
-        async with asyncio.timeout(SECONDS_MAX):
-            while True:
-                bounds = [self.ends.bounds("orders", index) for index in range(count)]
-                assert {one[0] for one in bounds if one is not None} <= {self.leader.start}
-                told = [None if one is None else one[1] for one in bounds]
-                self.ends.page_is_made()
-                if is_so(told):
-                    return
-                await asyncio.sleep(0.01)
+
+        def make_page() -> bool:
+            bounds = [self.ends.bounds("orders", index) for index in range(count)]
+            assert {one[0] for one in bounds if one is not None} <= {self.leader.start}
+            self.ends.page_is_made()
+            return is_so([None if one is None else one[1] for one in bounds])
+
+        await async_wait_until(make_page, pause_seconds=0.01)
 
 
 class FormerService(HighWatermarkService):

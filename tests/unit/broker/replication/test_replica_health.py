@@ -14,9 +14,7 @@ from broker.replication.partition_machine import Role
 from broker.replication.replica_health import ReplicaHealth
 from broker.replication.replica_logs import PartitionKey, ReplicaLogs
 from ottla.core.errors import DecodeError, ProtocolError
-from storage.checkpoints import Checkpoints, MemoryStore
 from storage.log import Log
-from storage.manager import LogManager
 from storage.vfs import OpenMode
 from tests.unit.broker.replication.replication_support import TOPIC_ID, Host, batch_of, fill
 
@@ -33,21 +31,11 @@ class Streams:
         self.left += 1
 
 
-class World(Host):
+class TwoDiskHost(Host):
     """Broker 1 with two log directories; partition 0 is in the first, 1 in the second."""
 
     def __init__(self) -> None:
-        super().__init__()
-        self.logs.close()
-        self.logs = LogManager.open(
-            ["/a", "/b"],
-            cluster_id="cluster",
-            node_id=1,
-            clock=self.clock,
-            vfs=self.vfs,
-            checkpoints=Checkpoints(MemoryStore()),
-        )
-        self.logs.mark_running(10)
+        super().__init__(paths=("/a", "/b"))
         self.partitions: dict[PartitionKey, Partition] = {}
         self.replica_logs = ReplicaLogs(1, self.logs, cast(Any, None), lambda: None)
         self.streams = Streams()
@@ -83,96 +71,96 @@ class World(Host):
 
 
 def test_where_all_is_well_nothing_is_told() -> None:
-    world = World()
-    world.health.look()
-    assert world.states() == {}
-    assert not world.changed.is_set()
+    host = TwoDiskHost()
+    host.health.look()
+    assert host.states() == {}
+    assert not host.changed.is_set()
 
 
 def test_a_directory_that_fails_takes_its_own_partitions_offline() -> None:
-    world = World()
-    world.vfs.fail("write", errno.EIO, path="/a")
+    host = TwoDiskHost()
+    host.vfs.fail("write", errno.EIO, path="/a")
     with pytest.raises(ProtocolError, match="KAFKA_STORAGE_ERROR"):
-        fill(world.partitions[TOPIC_ID, 0], b"x")
-    assert world.roles() == [Role.OFFLINE, Role.LEADER]
-    assert world.states() == {0: ReplicaState.OFFLINE}
-    assert world.changed.is_set()
-    assert world.streams.unfollowed == [(TOPIC_ID, 0)]
-    fill(world.partitions[TOPIC_ID, 1], b"x")
-    assert world.ended == 0
+        fill(host.partitions[TOPIC_ID, 0], b"x")
+    assert host.roles() == [Role.OFFLINE, Role.LEADER]
+    assert host.states() == {0: ReplicaState.OFFLINE}
+    assert host.changed.is_set()
+    assert host.streams.unfollowed == [(TOPIC_ID, 0)]
+    fill(host.partitions[TOPIC_ID, 1], b"x")
+    assert host.ended == 0
 
 
 def test_a_directory_that_failed_in_the_background_is_found() -> None:
-    world = World()
-    world.log(1).directory.fail(OSError(errno.EIO, "sync"))
-    world.health.look()
-    assert world.roles() == [Role.LEADER, Role.OFFLINE]
-    assert world.states() == {1: ReplicaState.OFFLINE}
-    assert world.changed.is_set()
-    world.log(0).directory.fail(OSError(errno.EIO, "sync"))
-    world.health.look()
-    assert world.ended == 1
+    host = TwoDiskHost()
+    host.log(1).directory.fail(OSError(errno.EIO, "sync"))
+    host.health.look()
+    assert host.roles() == [Role.LEADER, Role.OFFLINE]
+    assert host.states() == {1: ReplicaState.OFFLINE}
+    assert host.changed.is_set()
+    host.log(0).directory.fail(OSError(errno.EIO, "sync"))
+    host.health.look()
+    assert host.ended == 1
 
 
 def test_a_full_directory_keeps_its_partitions_and_says_so() -> None:
-    world = World()
-    room = world.log(0).directory.free_space
+    host = TwoDiskHost()
+    room = host.log(0).directory.free_space
     room.refused()
-    world.health.look()
-    assert world.roles() == [Role.LEADER, Role.LEADER]
-    assert world.states() == {0: ReplicaState.FULL}
-    assert world.streams.left == 1
-    assert world.changed.is_set()
-    world.changed.clear()
-    world.health.look()
-    assert not world.changed.is_set()
-    assert world.streams.left == 1
-    world.check_free_space()
-    world.health.look()
-    assert world.states() == {}
-    assert world.changed.is_set()
-    assert world.streams.left == 1
+    host.health.look()
+    assert host.roles() == [Role.LEADER, Role.LEADER]
+    assert host.states() == {0: ReplicaState.FULL}
+    assert host.streams.left == 1
+    assert host.changed.is_set()
+    host.changed.clear()
+    host.health.look()
+    assert not host.changed.is_set()
+    assert host.streams.left == 1
+    host.check_free_space()
+    host.health.look()
+    assert host.states() == {}
+    assert host.changed.is_set()
+    assert host.streams.left == 1
 
 
 def test_a_refused_append_is_told_at_once() -> None:
-    world = World()
-    world.vfs.capacity = 0
+    host = TwoDiskHost()
+    host.vfs.capacity = 0
     with pytest.raises(ProtocolError, match="the disk is full"):
-        fill(world.partitions[TOPIC_ID, 1], b"x")
-    assert world.states() == {1: ReplicaState.FULL}
-    assert world.changed.is_set()
-    assert world.streams.left == 1
+        fill(host.partitions[TOPIC_ID, 1], b"x")
+    assert host.states() == {1: ReplicaState.FULL}
+    assert host.changed.is_set()
+    assert host.streams.left == 1
 
 
 def test_a_damaged_log_goes_offline_alone() -> None:
-    world = World()
-    partition = world.partitions[TOPIC_ID, 0]
-    log = world.log(0)
+    host = TwoDiskHost()
+    partition = host.partitions[TOPIC_ID, 0]
+    log = host.log(0)
     for _ in range(5):
         fill(partition, b"x" * 100)
     log.config = replace(log.config, segment_bytes=log.size_bytes)
     fill(partition, b"x")  # into a new segment: those before are read by their indexes
-    world.vfs.open(f"/a/topic-0/{0:020}.log", OpenMode.WRITE).pwrite(bytes(40), 0)
+    host.vfs.open(f"/a/topic-0/{0:020}.log", OpenMode.WRITE).pwrite(bytes(40), 0)
     with pytest.raises(ProtocolError, match="KAFKA_STORAGE_ERROR"):
         partition.read(2, 100, committed_only=False, at_least_one=True)
-    assert world.roles() == [Role.OFFLINE, Role.LEADER]
-    assert world.states() == {0: ReplicaState.DAMAGED}
-    assert world.streams.unfollowed == [(TOPIC_ID, 0)]
+    assert host.roles() == [Role.OFFLINE, Role.LEADER]
+    assert host.states() == {0: ReplicaState.DAMAGED}
+    assert host.streams.unfollowed == [(TOPIC_ID, 0)]
 
 
 def test_damage_that_was_found_in_the_background_is_told() -> None:
-    world = World()
-    world.log(1).fail_damaged(DecodeError("a pass of compaction found it"))
-    assert world.states() == {}
-    world.health.look()
-    assert world.roles() == [Role.LEADER, Role.OFFLINE]
-    assert world.states() == {1: ReplicaState.DAMAGED}
-    assert world.changed.is_set()
+    host = TwoDiskHost()
+    host.log(1).fail_damaged(DecodeError("a pass of compaction found it"))
+    assert host.states() == {}
+    host.health.look()
+    assert host.roles() == [Role.LEADER, Role.OFFLINE]
+    assert host.states() == {1: ReplicaState.DAMAGED}
+    assert host.changed.is_set()
 
 
 def test_a_log_that_is_of_no_use_for_another_reason_is_offline() -> None:
-    world = World()
-    world.log(0).abandon("a truncation failed")
+    host = TwoDiskHost()
+    host.log(0).abandon("a truncation failed")
     with pytest.raises(ProtocolError, match="KAFKA_STORAGE_ERROR"):
-        world.partitions[TOPIC_ID, 0].append(batch_of(b"x"), acks=1)
-    assert world.states() == {0: ReplicaState.OFFLINE}
+        host.partitions[TOPIC_ID, 0].append(batch_of(b"x"), acks=1)
+    assert host.states() == {0: ReplicaState.OFFLINE}

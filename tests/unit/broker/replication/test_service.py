@@ -20,6 +20,7 @@ from broker.replication.throttle import ThrottledReplicas
 from broker.replication.transport import PROTOCOL_VERSION
 from controller.callers import PlaintextCaller
 from ottla.core.identifiers import Uuid
+from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.replication.replication_support import (
     TOPIC_ID,
     Host,
@@ -86,7 +87,7 @@ def test_strangers_are_refused(first: bytes | None, why: str) -> None:
         if first is not None:
             await theirs.write(first)
         with pytest.raises(Refused, match=why):
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(SECONDS_MAX):
                 await served.service.serve(ours, PlaintextCaller())
         assert not served.service.streams
         assert theirs.incoming.empty()
@@ -128,7 +129,7 @@ def test_a_new_stream_takes_the_place_of_the_old() -> None:
         served = serve()
         _, old = await connected(served)
         theirs, new = await connected(served)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             await old
         assert set(served.service.streams) == {IN_SYNC}
         theirs.close()
@@ -143,7 +144,7 @@ def test_a_process_that_was_replaced_does_not_take_the_place_of_its_successor() 
         theirs, task = await connected(served, broker_epoch=21)
         ours, zombie = stream_pair()
         await zombie.write(hello(follower_broker_epoch=20))
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             with pytest.raises(Refused, match="another process"):
                 await served.service.serve(ours, PlaintextCaller())
         assert set(served.service.streams) == {IN_SYNC}
@@ -176,7 +177,7 @@ def test_a_follower_has_one_stream_of_either_kind() -> None:
         _, second = await connected(served, kind=STREAM_KIND_CATCH_UP)
         assert set(served.service.streams) == {IN_SYNC, CATCH_UP}
         again, third = await connected(served, kind=STREAM_KIND_CATCH_UP)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             await second
         assert not first.done()
         again.close()
@@ -198,7 +199,7 @@ def test_a_new_process_ends_both_streams_of_the_one_before() -> None:
         _, first = await connected(served)
         _, second = await connected(served, kind=STREAM_KIND_CATCH_UP)
         theirs, third = await connected(served, broker_epoch=21)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             await asyncio.wait([first, second])
         assert set(served.service.streams) == {IN_SYNC}
         theirs.close()

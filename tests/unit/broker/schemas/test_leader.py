@@ -10,6 +10,7 @@ from broker.schemas.leader import SchemasLeader
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import patch_offset_and_epoch, read_header
 from storage.config import LogConfig
+from tests.support.waiting import async_wait_until
 
 
 class Partition:
@@ -70,8 +71,7 @@ async def test_nobody_sees_a_record_before_it_is_committed():
     log = Partition()
     log.replicates.clear()
     writing = log.ask(key=b"a")
-    while not log.batches:  # noqa: ASYNC110
-        await asyncio.sleep(0)
+    await async_wait_until(lambda: log.batches, pause_seconds=0)
     assert (keys(await log.ask()), writing.done()) == (b"", False)
     log.leader_epoch, log.epoch_start_offset = 1, 1  # its predecessor may have acknowledged it
     reading = log.ask()

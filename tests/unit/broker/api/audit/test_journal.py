@@ -15,6 +15,7 @@ from broker.api.audit.entry import Entry
 from broker.api.audit.journal import WAITING_BYTES_MAX, Journal
 from ottla.core.clock import ManualClock
 from tests.support.in_loop import in_loop, turns
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 CHANGE = Entry("User:a", None, "h", "CLIENTS", "CREATE_TOPICS", "CREATE", "TOPIC", "orders")
 REFUSED = dataclasses.replace(CHANGE, error=29)
@@ -78,7 +79,7 @@ async def test_refusals_are_counted_for_a_while(monkeypatch: pytest.MonkeyPatch)
         for _ in range(500):
             journal.note(REFUSED)
         assert disk.lines == []
-        await asyncio.wait_for(disk.is_written.wait(), 10)
+        await asyncio.wait_for(disk.is_written.wait(), SECONDS_MAX)
         (line,) = disk.lines
         assert json.loads(line)["count"] == 500
 
@@ -108,8 +109,7 @@ async def test_a_full_disk_stops_nobody_and_the_loss_is_counted(
         (failure,) = caplog.messages
         assert "audit.log (No space left on device)" in failure
         disk.error = None
-        while journal.written < fitting:
-            await turns()
+        await async_wait_until(lambda: journal.written >= fitting)
         assert caplog.messages[1:] == ["the audit log has lost entries: 7"]
         assert len(disk.lines) == fitting
 
@@ -156,8 +156,7 @@ async def test_a_slow_disk_does_not_block_the_caller() -> None:
         await turns()
         assert disk.lines == []
         disk.gate.set()
-        while journal.written < 50:
-            await turns()
+        await async_wait_until(lambda: journal.written >= 50)
 
 
 @in_loop
@@ -187,8 +186,5 @@ async def test_a_series_has_a_few_lines_and_then_one_for_each_period(
         monkeypatch.setattr(module, "SERIES_SECONDS", 0.001)
         for offset in range(7):
             commit(offset)
-        async with asyncio.timeout(10):
-            while len(disk.lines) < 6:
-                disk.is_written.clear()
-                await disk.is_written.wait()
+        await async_wait_until(lambda: len(disk.lines) >= 6)
         assert written()[-2:] == [(4, 1), (6, 2)]

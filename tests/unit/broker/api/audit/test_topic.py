@@ -13,7 +13,8 @@ from broker.control.requests import NewPartitions, NewTopic, TopicResult
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import iter_records, read_header
-from tests.support.in_loop import in_loop, turns
+from tests.support.in_loop import turns
+from tests.support.virtual_time import on_virtual_time
 
 
 class Partition:
@@ -107,7 +108,7 @@ def _without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "LEADER_SECONDS", 0.02)
 
 
-@in_loop
+@on_virtual_time
 async def test_the_first_broker_creates_the_topic_and_leads_it() -> None:
     cluster = Cluster()
     assert await cluster.topic.write([b"a\n", b"b\n"]) == 2
@@ -117,7 +118,7 @@ async def test_the_first_broker_creates_the_topic_and_leads_it() -> None:
     assert len(cluster.calls) == 1
 
 
-@in_loop
+@on_virtual_time
 async def test_entries_go_to_the_broker_that_leads_in_the_place_of_this_one() -> None:
     sender, leader = Cluster((2, 3)), Cluster((2, 3))
     sender.leads.clear()
@@ -136,7 +137,7 @@ async def test_entries_go_to_the_broker_that_leads_in_the_place_of_this_one() ->
     assert leader.leads[0].values == [b"a"]
 
 
-@in_loop
+@on_virtual_time
 async def test_each_further_broker_adds_a_partition_with_as_many_replicas() -> None:
     cluster = Cluster((1, 2, 3))
     await cluster.topic.write([b"a\n"])
@@ -144,7 +145,7 @@ async def test_each_further_broker_adds_a_partition_with_as_many_replicas() -> N
     assert cluster.leads[1].values == [b"a"]
 
 
-@in_loop
+@on_virtual_time
 async def test_brokers_that_begin_at_the_same_moment_try_again() -> None:
     cluster = Cluster()
     cluster.code = ErrorCode.TOPIC_ALREADY_EXISTS
@@ -155,7 +156,7 @@ async def test_brokers_that_begin_at_the_same_moment_try_again() -> None:
     assert cluster.layout == [(1, 2), (2, 3)]
 
 
-@in_loop
+@on_virtual_time
 async def test_a_broker_that_has_restarted_waits_for_its_partition() -> None:
     cluster = Cluster((2, 1))
     cluster.leads[0].is_leader = False
@@ -168,7 +169,7 @@ async def test_a_broker_that_has_restarted_waits_for_its_partition() -> None:
     assert cluster.calls == []
 
 
-@in_loop
+@on_virtual_time
 async def test_lines_count_as_written_once_they_are_committed() -> None:
     cluster = Cluster((2, 1))
     committed = cluster.leads[0].committed = asyncio.get_running_loop().create_future()
@@ -180,14 +181,14 @@ async def test_lines_count_as_written_once_they_are_committed() -> None:
         await writing
 
 
-@in_loop
+@on_virtual_time
 async def test_a_batch_has_a_bound() -> None:
     cluster = Cluster((2, 1))
     line = b"x" * 60_000 + b"\n"
     assert await cluster.topic.write([line] * 100) == BATCH_BYTES_MAX // len(line)
 
 
-@in_loop
+@on_virtual_time
 async def test_too_few_brokers_and_a_refusal_are_errors() -> None:
     cluster = Cluster()
     cluster.brokers[1].fenced = cluster.brokers[3].fenced = True

@@ -68,69 +68,69 @@ class Peers:
 
 
 @pytest.fixture
-def world() -> Peers:
+def fake_broker() -> Peers:
     return Peers()
 
 
-def test_who_refuses_is_dead(world: Peers) -> None:
-    world.refusing = {3}
-    assert world.check(2, 3) == [2, 3]
-    assert world.dead == {3}
+def test_who_refuses_is_dead(fake_broker: Peers) -> None:
+    fake_broker.refusing = {3}
+    assert fake_broker.check(2, 3) == [2, 3]
+    assert fake_broker.dead == {3}
 
 
-def test_nobody_dials_itself_a_stranger_or_who_is_fenced(world: Peers) -> None:
-    world.state.brokers[4].fenced = True
-    assert world.check(1, 4, 99) == []
+def test_nobody_dials_itself_a_stranger_or_who_is_fenced(fake_broker: Peers) -> None:
+    fake_broker.state.brokers[4].fenced = True
+    assert fake_broker.check(1, 4, 99) == []
 
 
-def test_a_check_counts_for_a_moment(world: Peers) -> None:
-    assert world.check(2) == [2]
-    world.clock.advance(FRESH_MS - 1)
-    assert world.check(2, 3) == [3]
-    world.clock.advance(1)
-    assert world.check(2, 3) == [2]
+def test_a_check_counts_for_a_moment(fake_broker: Peers) -> None:
+    assert fake_broker.check(2) == [2]
+    fake_broker.clock.advance(FRESH_MS - 1)
+    assert fake_broker.check(2, 3) == [3]
+    fake_broker.clock.advance(1)
+    assert fake_broker.check(2, 3) == [2]
 
 
-def test_the_dead_are_not_dialed_again_before_they_are_doubted(world: Peers) -> None:
-    world.refusing = {2}
-    world.check(2)
-    world.clock.advance(FRESH_MS)
-    assert world.check(2) == []
+def test_the_dead_are_not_dialed_again_before_they_are_doubted(fake_broker: Peers) -> None:
+    fake_broker.refusing = {2}
+    fake_broker.check(2)
+    fake_broker.clock.advance(FRESH_MS)
+    assert fake_broker.check(2) == []
 
 
-def test_the_fence_is_waited_for(world: Peers) -> None:
-    world.refusing = {2, 3}
-    world.fenced_meanwhile = {2, 3}
-    world.check(2, 3, 4)
-    assert world.waits == [(8, FENCE_MS_MAX), (9, FENCE_MS_MAX)]
-    assert world.dead == frozenset()
+def test_the_fence_is_waited_for(fake_broker: Peers) -> None:
+    fake_broker.refusing = {2, 3}
+    fake_broker.fenced_meanwhile = {2, 3}
+    fake_broker.check(2, 3, 4)
+    assert fake_broker.waits == [(8, FENCE_MS_MAX), (9, FENCE_MS_MAX)]
+    assert fake_broker.dead == frozenset()
 
 
-def test_the_fence_is_not_waited_for_longer_than_once(world: Peers) -> None:
-    world.refusing = {2}
-    world.check(2)
-    assert world.waits == [(8, FENCE_MS_MAX)]
-    assert world.peers.check([2]) is None
+def test_the_fence_is_not_waited_for_longer_than_once(fake_broker: Peers) -> None:
+    fake_broker.refusing = {2}
+    fake_broker.check(2)
+    assert fake_broker.waits == [(8, FENCE_MS_MAX)]
+    assert fake_broker.peers.check([2]) is None
 
 
-def test_who_asks_meanwhile_waits_for_the_rest(world: Peers) -> None:
-    world.departures.note_dead(2, 20, world.clock.now_ms())
-    world.peers._found_ms[2] = world.clock.now_ms()
-    world.clock.advance(30)
-    assert world.check(2) == []
-    assert world.waits == [(8, FENCE_MS_MAX - 30)]
+def test_who_asks_meanwhile_waits_for_the_rest(fake_broker: Peers) -> None:
+    fake_broker.departures.note_dead(2, 20, fake_broker.clock.now_ms())
+    fake_broker.peers._found_ms[2] = fake_broker.clock.now_ms()
+    fake_broker.clock.advance(30)
+    assert fake_broker.check(2) == []
+    assert fake_broker.waits == [(8, FENCE_MS_MAX - 30)]
 
 
-def test_a_registration_that_comes_during_the_dial_is_alive(world: Peers) -> None:
-    world.refusing = {2}
-    waiting = world.peers.check([2])
+def test_a_registration_that_comes_during_the_dial_is_alive(fake_broker: Peers) -> None:
+    fake_broker.refusing = {2}
+    waiting = fake_broker.peers.check([2])
     assert waiting is not None
-    dialed = world.refuses
+    dialed = fake_broker.refuses
 
     async def refuses(host: str, port: int) -> bool:
-        world.state.brokers[2] = SimpleNamespace(fenced=False, broker_epoch=21)
+        fake_broker.state.brokers[2] = SimpleNamespace(fenced=False, broker_epoch=21)
         return await dialed(host, port)
 
-    world.peers._refuses = refuses
+    fake_broker.peers._refuses = refuses
     asyncio.run(cast(Any, waiting))
-    assert world.dead == frozenset()
+    assert fake_broker.dead == frozenset()

@@ -25,7 +25,7 @@ from ottla.protocol.messages.delete_acls_request import DeleteAclsFilter, Delete
 from ottla.protocol.messages.describe_acls_request import DescribeAclsRequest
 from tests.support.deciding_controller import DecidingController
 from tests.support.dispatched import ask
-from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 ORDERS = Acl(
     ResourceType.TOPIC,
@@ -140,8 +140,8 @@ def removed(result: Any) -> set[Acl]:
 
 
 @pytest.fixture
-def broker(world: World) -> Broker:
-    return Broker(world.services)
+def broker(fake_broker: FakeBroker) -> Broker:
+    return Broker(fake_broker.services)
 
 
 @pytest.mark.parametrize("version", [1, 2, 3])
@@ -255,23 +255,25 @@ SUBJECT = replace(ORDERS, resource=ResourceType.SUBJECT, name="orders-value")
     ],
 )
 def test_only_clients_that_know_subjects_list_and_remove_their_entries(
-    world: World, software: str, expected: list[Acl]
+    fake_broker: FakeBroker, software: str, expected: list[Acl]
 ) -> None:
-    broker = Broker(world.services)
+    broker = Broker(fake_broker.services)
     assert broker.create(ORDERS, SUBJECT) == [0, 0]
-    context, everything = world.context(ApiKey.DELETE_ACLS, 3), selecting()
+    context, everything = fake_broker.context(ApiKey.DELETE_ACLS, 3), selecting()
     context.session.client_software = software
     request = DescribeAclsRequest(*(getattr(everything, name) for name in everything.__slots__))
-    listed = handlers.describe(world.services, context, request).resources
+    listed = handlers.describe(fake_broker.services, context, request).resources
     assert [one.resource_name for one in listed] == [one.name for one in expected]
     deletion = DeleteAclsRequest([selecting(resource_type_filter=99), everything])
-    wrong, result = asyncio.run(handlers.delete(world.services, context, deletion)).filter_results
+    wrong, result = asyncio.run(
+        handlers.delete(fake_broker.services, context, deletion)
+    ).filter_results
     assert wrong.error_code == ErrorCode.INVALID_REQUEST
     assert [one.resource_name for one in result.matching_acls] == [one.name for one in expected]
     assert broker.acls == [one for one in (ORDERS, SUBJECT) if one not in expected]
 
 
-def test_entries_for_subjects_need_level_27(world: World) -> None:
-    broker = Broker(world.services)
+def test_entries_for_subjects_need_level_27(fake_broker: FakeBroker) -> None:
+    broker = Broker(fake_broker.services)
     broker.controller.cluster.state.features["metadata.version"] = 26
     assert broker.create(ORDERS, SUBJECT) == [0, ErrorCode.UNSUPPORTED_VERSION]

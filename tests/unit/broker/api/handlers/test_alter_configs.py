@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -17,10 +17,8 @@ from ottla.protocol.messages.incremental_alter_configs_response import (
 from ottla.protocol.messages.list_config_resources_request import ListConfigResourcesRequest
 from ottla.protocol.messages.list_config_resources_response import ListConfigResourcesResponse
 from tests.support.deciding_controller import DecidingController
+from tests.support.fake_broker import FakeBroker
 from tests.support.node_settings import node_settings
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
 
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 SET, DELETE, APPEND = 0, 1, 2
@@ -28,17 +26,22 @@ Change = tuple[str, int, str | None]
 
 
 @pytest.fixture
-def controller(world: World) -> DecidingController:
+def controller(fake_broker: FakeBroker) -> DecidingController:
     """A controller with a topic "t" that sets retention.ms, called as by broker 1."""
     controller = DecidingController()
     controller.cluster.topic("t", [1], configs={"retention.ms": "9"})
-    world.services.settings = node_settings()
-    world.services.controller.configs = ConfigAdmin(cast(Any, controller), controller.cache, {})
+    fake_broker.services.settings = node_settings()
+    fake_broker.services.controller.configs = ConfigAdmin(
+        cast(Any, controller), controller.cache, {}
+    )
     return controller
 
 
 def incremental(
-    world: World, *resources: tuple[int, str, list[Change]], version: int = 1, dry: bool = False
+    fake_broker: FakeBroker,
+    *resources: tuple[int, str, list[Change]],
+    version: int = 1,
+    dry: bool = False,
 ) -> list[tuple[str, int]]:
     request = incremental_alter_configs_request.IncrementalAlterConfigsRequest(
         [
@@ -51,9 +54,9 @@ def incremental(
         ],
         validate_only=dry,
     )
-    context = world.context(ApiKey.INCREMENTAL_ALTER_CONFIGS, version)
+    context = fake_broker.context(ApiKey.INCREMENTAL_ALTER_CONFIGS, version)
     reply = asyncio.run(
-        cast(Any, incremental_alter_configs.handle(world.services, context, request))
+        cast(Any, incremental_alter_configs.handle(fake_broker.services, context, request))
     )
     reply = IncrementalAlterConfigsResponse.decode(reply.encode(version), version)
     assert [(r.resource_type, r.resource_name) for r in reply.responses] == [
@@ -65,10 +68,10 @@ def incremental(
 
 @pytest.mark.parametrize("version", [0, 1])
 def test_each_resource_is_changed_for_itself(
-    world: World, controller: DecidingController, version: int
+    fake_broker: FakeBroker, controller: DecidingController, version: int
 ) -> None:
     outcomes = incremental(
-        world,
+        fake_broker,
         (TOPIC, "t", [("retention.ms", DELETE, None), ("cleanup.policy", APPEND, "compact")]),
         (TOPIC, "none", [("retention.ms", SET, "1")]),
         (GROUP, "g", [("consumer.session.timeout.ms", SET, "50000")]),
@@ -100,7 +103,7 @@ def test_each_resource_is_changed_for_itself(
     ],
 )  # fmt: skip
 def test_what_is_refused_changes_nothing(
-    world: World,
+    fake_broker: FakeBroker,
     controller: DecidingController,
     kind: int,
     name: str,
@@ -108,25 +111,29 @@ def test_what_is_refused_changes_nothing(
     code: ErrorCode,
 ) -> None:
     before = dict(controller.cluster.state.configs)
-    assert incremental(world, (kind, name, changes)) == [(name, code)]
+    assert incremental(fake_broker, (kind, name, changes)) == [(name, code)]
     assert controller.cluster.state.configs == before
 
 
-def test_a_resource_twice_is_refused_twice(world: World, controller: DecidingController) -> None:
+def test_a_resource_twice_is_refused_twice(
+    fake_broker: FakeBroker, controller: DecidingController
+) -> None:
     changes: list[Change] = [("flush.ms", SET, "1")]
-    outcomes = incremental(world, (TOPIC, "t", changes), (TOPIC, "t", changes))
+    outcomes = incremental(fake_broker, (TOPIC, "t", changes), (TOPIC, "t", changes))
     assert [code for _, code in outcomes] == [ErrorCode.INVALID_REQUEST] * 2
     assert controller.commands == []
 
 
-def test_validating_alone_changes_nothing(world: World, controller: DecidingController) -> None:
+def test_validating_alone_changes_nothing(
+    fake_broker: FakeBroker, controller: DecidingController
+) -> None:
     changes: list[Change] = [("flush.ms", SET, "1")]
-    assert incremental(world, (TOPIC, "t", changes), dry=True) == [("t", 0)]
+    assert incremental(fake_broker, (TOPIC, "t", changes), dry=True) == [("t", 0)]
     assert controller.cluster.state.configs["topic", "t"] == {"retention.ms": "9"}
 
 
 def test_altering_as_a_whole_removes_what_is_not_named(
-    world: World, controller: DecidingController
+    fake_broker: FakeBroker, controller: DecidingController
 ) -> None:
     request = alter_configs_request.AlterConfigsRequest(
         [
@@ -139,8 +146,8 @@ def test_altering_as_a_whole_removes_what_is_not_named(
         ]
     )
     for version in range(3):
-        context = world.context(ApiKey.ALTER_CONFIGS, version)
-        reply = asyncio.run(cast(Any, alter_configs.handle(world.services, context, request)))
+        context = fake_broker.context(ApiKey.ALTER_CONFIGS, version)
+        reply = asyncio.run(cast(Any, alter_configs.handle(fake_broker.services, context, request)))
         reply = AlterConfigsResponse.decode(reply.encode(version), version)
         assert [r.error_code for r in reply.responses] == [0, ErrorCode.INVALID_REQUEST]
     assert controller.cluster.state.configs["topic", "t"] == {"flush.ms": "1"}
@@ -148,39 +155,43 @@ def test_altering_as_a_whole_removes_what_is_not_named(
     assert [r.error_code for r in failed.responses] == [-1, -1]
 
 
-def listed(world: World, types: list[int], version: int = 1) -> list[tuple[int, str]]:
-    context = world.context(ApiKey.LIST_CONFIG_RESOURCES, version)
+def listed(fake_broker: FakeBroker, types: list[int], version: int = 1) -> list[tuple[int, str]]:
+    context = fake_broker.context(ApiKey.LIST_CONFIG_RESOURCES, version)
     reply = cast(
         Any,
-        list_config_resources.handle(world.services, context, ListConfigResourcesRequest(types)),
+        list_config_resources.handle(
+            fake_broker.services, context, ListConfigResourcesRequest(types)
+        ),
     )
     reply = ListConfigResourcesResponse.decode(reply.encode(version), version)
     return [(r.resource_type, r.resource_name) for r in reply.config_resources]
 
 
-def test_resources_are_listed_by_type(world: World) -> None:
-    world.add_topic("b")
-    world.add_topic("a")
-    world.state.configs["group", "g"] = {"consumer.session.timeout.ms": "50000"}
-    world.state.configs["topic", "a"] = {"retention.ms": "1"}
-    assert listed(world, [TOPIC, TOPIC]) == [(TOPIC, "a"), (TOPIC, "b")]
-    world.state.configs["client-metrics", "s"] = {"metrics": "*"}
-    assert listed(world, [GROUP, CLIENT_METRICS]) == [(GROUP, "g"), (CLIENT_METRICS, "s")]
-    assert {kind for kind, _ in listed(world, [])} == {TOPIC, BROKER, CLIENT_METRICS, GROUP}
-    assert listed(world, [], version=0) == [(CLIENT_METRICS, "s")]
+def test_resources_are_listed_by_type(fake_broker: FakeBroker) -> None:
+    fake_broker.add_topic("b")
+    fake_broker.add_topic("a")
+    fake_broker.state.configs["group", "g"] = {"consumer.session.timeout.ms": "50000"}
+    fake_broker.state.configs["topic", "a"] = {"retention.ms": "1"}
+    assert listed(fake_broker, [TOPIC, TOPIC]) == [(TOPIC, "a"), (TOPIC, "b")]
+    fake_broker.state.configs["client-metrics", "s"] = {"metrics": "*"}
+    assert listed(fake_broker, [GROUP, CLIENT_METRICS]) == [(GROUP, "g"), (CLIENT_METRICS, "s")]
+    assert {kind for kind, _ in listed(fake_broker, [])} == {TOPIC, BROKER, CLIENT_METRICS, GROUP}
+    assert listed(fake_broker, [], version=0) == [(CLIENT_METRICS, "s")]
     with pytest.raises(ProtocolError) as raised:
-        listed(world, [99])
+        listed(fake_broker, [99])
     assert raised.value.code == ErrorCode.UNSUPPORTED_VERSION
 
 
 @pytest.mark.usefixtures("controller")
 def test_a_topic_is_tiered_only_with_an_archive_and_without_compaction_by_default(
-    world: World,
+    fake_broker: FakeBroker,
 ) -> None:
     tier: Change = ("remote.storage.enable", SET, "true")
     refused = [("t", ErrorCode.INVALID_CONFIG)]
-    assert incremental(world, (TOPIC, "t", [tier])) == refused
-    world.services.archive = cast(Any, object())
-    world.state.configs["broker", ""] = {"log.cleanup.policy": "compact"}
-    assert incremental(world, (TOPIC, "t", [tier])) == refused
-    assert incremental(world, (TOPIC, "t", [tier, ("cleanup.policy", SET, "delete")])) == [("t", 0)]
+    assert incremental(fake_broker, (TOPIC, "t", [tier])) == refused
+    fake_broker.services.archive = cast(Any, object())
+    fake_broker.state.configs["broker", ""] = {"log.cleanup.policy": "compact"}
+    assert incremental(fake_broker, (TOPIC, "t", [tier])) == refused
+    assert incremental(fake_broker, (TOPIC, "t", [tier, ("cleanup.policy", SET, "delete")])) == [
+        ("t", 0)
+    ]

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -18,9 +18,7 @@ from ottla.protocol.messages.alter_partition_reassignments_request import (
 from ottla.protocol.messages.alter_partition_reassignments_response import (
     AlterPartitionReassignmentsResponse,
 )
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 
 class Reassigner:
@@ -36,30 +34,30 @@ class Reassigner:
 
 
 def call(
-    world: World, *partitions: ReassignablePartition, version: int = 1, **fields: Any
+    fake_broker: FakeBroker, *partitions: ReassignablePartition, version: int = 1, **fields: Any
 ) -> AlterPartitionReassignmentsResponse:
     asked = AlterPartitionReassignmentsRequest(
         topics=[ReassignableTopic("t", list(partitions))], **fields
     )
     asked = AlterPartitionReassignmentsRequest.decode(asked.encode(version), version)
-    context = world.context(ApiKey.ALTER_PARTITION_REASSIGNMENTS, version)
-    reply = asyncio.run(alter_partition_reassignments.handle(world.services, context, asked))
+    context = fake_broker.context(ApiKey.ALTER_PARTITION_REASSIGNMENTS, version)
+    reply = asyncio.run(alter_partition_reassignments.handle(fake_broker.services, context, asked))
     return AlterPartitionReassignmentsResponse.decode(reply.encode(version), version)
 
 
 @pytest.fixture
-def controller(world: World) -> Reassigner:
+def controller(fake_broker: FakeBroker) -> Reassigner:
     reassigner = Reassigner()
-    world.services.controller = SimpleNamespace(partitions=reassigner)  # type: ignore[assignment]
+    fake_broker.services.controller = SimpleNamespace(partitions=reassigner)  # type: ignore[assignment]
     return reassigner
 
 
 @pytest.mark.parametrize("version", [0, 1])
 def test_targets_and_cancellations_are_forwarded(
-    world: World, controller: Reassigner, version: int
+    fake_broker: FakeBroker, controller: Reassigner, version: int
 ) -> None:
     response = call(
-        world,
+        fake_broker,
         ReassignablePartition(0, [2, 3]),
         ReassignablePartition(1, None),
         version=version,
@@ -73,28 +71,32 @@ def test_targets_and_cancellations_are_forwarded(
     assert [(p.partition_index, p.error_code) for p in topic.partitions] == [(0, 0), (1, 0)]
 
 
-def test_the_replication_factor_may_be_kept(world: World, controller: Reassigner) -> None:
-    response = call(world, ReassignablePartition(0, [1]), allow_replication_factor_change=False)
+def test_the_replication_factor_may_be_kept(
+    fake_broker: FakeBroker, controller: Reassigner
+) -> None:
+    response = call(
+        fake_broker, ReassignablePartition(0, [1]), allow_replication_factor_change=False
+    )
     assert controller.asked[1]["replication_factor_may_change"] is False
     assert not response.allow_replication_factor_change
 
 
-def test_a_partition_that_is_named_twice(world: World, controller: Reassigner) -> None:
-    response = call(world, ReassignablePartition(0, [1]), ReassignablePartition(0, [2]))
+def test_a_partition_that_is_named_twice(fake_broker: FakeBroker, controller: Reassigner) -> None:
+    response = call(fake_broker, ReassignablePartition(0, [1]), ReassignablePartition(0, [2]))
     (topic,) = response.responses
     assert [p.error_code for p in topic.partitions] == [ErrorCode.INVALID_REQUEST, 0]
     assert controller.asked[0] == {("t", 0): [1]}
 
 
-def test_no_controller_responds(world: World, controller: Reassigner) -> None:
+def test_no_controller_responds(fake_broker: FakeBroker, controller: Reassigner) -> None:
     controller.error = ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "nobody is there")
-    response = call(world, ReassignablePartition(0, [1]))
+    response = call(fake_broker, ReassignablePartition(0, [1]))
     assert response.error_code == ErrorCode.REQUEST_TIMED_OUT
     assert response.error_message == "nobody is there"
 
 
 def test_nothing_is_asked_of_the_controller_for_nothing(
-    world: World, controller: Reassigner
+    fake_broker: FakeBroker, controller: Reassigner
 ) -> None:
-    assert call(world).error_code == 0
+    assert call(fake_broker).error_code == 0
     assert controller.asked is None

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -13,9 +13,7 @@ from ottla.protocol.messages.alter_replica_log_dirs_request import (
     AlterReplicaLogDirTopic,
 )
 from ottla.protocol.messages.alter_replica_log_dirs_response import AlterReplicaLogDirsResponse
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 
 class Moves:
@@ -29,11 +27,11 @@ class Moves:
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_each_requested_replica_has_a_result(world: World, version: int) -> None:
-    (found,) = world.add_topic("t")
+def test_each_requested_replica_has_a_result(fake_broker: FakeBroker, version: int) -> None:
+    (found,) = fake_broker.add_topic("t")
     moves = Moves()
-    world.log_moves = moves  # type: ignore[attr-defined]
-    world.maybe_partition = (  # type: ignore[attr-defined]
+    fake_broker.log_moves = moves  # type: ignore[attr-defined]
+    fake_broker.maybe_partition = (  # type: ignore[attr-defined]
         lambda topic, index: found if (topic, index) == ("t", 0) else None
     )
     request = AlterReplicaLogDirsRequest(
@@ -42,8 +40,8 @@ def test_each_requested_replica_has_a_result(world: World, version: int) -> None
             AlterReplicaLogDir("/b", [AlterReplicaLogDirTopic("t", [1])]),
         ]
     )
-    context = world.context(ApiKey.ALTER_REPLICA_LOG_DIRS, version)
-    reply = cast(Any, alter_replica_log_dirs.handle(world.services, context, request))
+    context = fake_broker.context(ApiKey.ALTER_REPLICA_LOG_DIRS, version)
+    reply = cast(Any, alter_replica_log_dirs.handle(fake_broker.services, context, request))
     reply = AlterReplicaLogDirsResponse.decode(reply.encode(version), version)
     told = {
         (topic.topic_name, one.partition_index): one.error_code

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -22,9 +22,7 @@ from ottla.protocol.messages.incremental_alter_configs_request import (
 )
 from tests.support.authorizer import Refusing
 from tests.support.fake_archive import FakeArchive
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 KEY = ApiKey.INCREMENTAL_ALTER_CONFIGS
 READS = (Action.STATUS, Action.PROGRESS, Action.LIST)
@@ -32,8 +30,8 @@ CHANGING = [action for action in Action if action not in READS]
 
 
 @pytest.fixture
-def archive(world: World) -> FakeArchive:
-    archive = FakeArchive(world.services)
+def archive(fake_broker: FakeBroker) -> FakeArchive:
+    archive = FakeArchive(fake_broker.services)
     archive.add_point("kept")
     archive.restored("old")
     return archive
@@ -44,30 +42,32 @@ def request_of(action: str, text: str | None, is_trial: bool = False) -> Any:
     return IncrementalAlterConfigsRequest([resource], is_trial)
 
 
-def send(world: World, request: Any) -> Any:
+def send(fake_broker: FakeBroker, request: Any) -> Any:
     return asyncio.run(
-        incremental_alter_configs.handle(world.services, world.context(KEY, 1), request)
+        incremental_alter_configs.handle(fake_broker.services, fake_broker.context(KEY, 1), request)
     )
 
 
-def call(world: World, action: str, is_trial: bool = False, **arguments: Any) -> int:
+def call(fake_broker: FakeBroker, action: str, is_trial: bool = False, **arguments: Any) -> int:
     if action in (Action.CREATE, Action.FORGET):
         arguments["point_name"] = "new" if action == Action.CREATE else "kept"
     request = request_of(action, json.dumps(arguments), is_trial)
-    return int(send(world, request).responses[0].error_code)
+    return int(send(fake_broker, request).responses[0].error_code)
 
 
 @pytest.mark.parametrize("action", Action)
 def test_reading_needs_describe_on_the_cluster_and_changing_needs_alter(
-    world: World, archive: FakeArchive, action: Action
+    fake_broker: FakeBroker, archive: FakeArchive, action: Action
 ) -> None:
     needed = Operation.DESCRIBE if action in READS else Operation.ALTER
-    world.services.authorizer = Refusing((needed, CLUSTER_NAME))
+    fake_broker.services.authorizer = Refusing((needed, CLUSTER_NAME))
     for is_trial in (False, True):
-        assert call(world, action, is_trial) == ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+        assert call(fake_broker, action, is_trial) == ErrorCode.CLUSTER_AUTHORIZATION_FAILED
     assert archive.changes == []
-    world.services.authorizer = Refusing(*((o, CLUSTER_NAME) for o in Operation if o != needed))
-    assert call(world, action) == 0
+    fake_broker.services.authorizer = Refusing(
+        *((o, CLUSTER_NAME) for o in Operation if o != needed)
+    )
+    assert call(fake_broker, action) == 0
     assert len(archive.changes) == (action not in READS)
 
 
@@ -82,30 +82,38 @@ def test_reading_needs_describe_on_the_cluster_and_changing_needs_alter(
     ],
 )
 def test_another_name_needs_the_right_to_read_the_former_one(
-    world: World, archive: FakeArchive, refused: Any, new_name: str | None, is_allowed: bool
+    fake_broker: FakeBroker,
+    archive: FakeArchive,
+    refused: Any,
+    new_name: str | None,
+    is_allowed: bool,
 ) -> None:
-    world.services.authorizer = Refusing(refused, (Operation.CREATE, CLUSTER_NAME))
-    code = call(world, Action.RESTORE, topic="secret", new_name=new_name)
+    fake_broker.services.authorizer = Refusing(refused, (Operation.CREATE, CLUSTER_NAME))
+    code = call(fake_broker, Action.RESTORE, topic="secret", new_name=new_name)
     assert code == (0 if is_allowed else ErrorCode.TOPIC_AUTHORIZATION_FAILED)
     assert len(archive.changes) == is_allowed
 
 
-def test_the_principal_is_that_of_the_connection(world: World, archive: FakeArchive) -> None:
-    call(world, Action.RESTORE, principal="User:admin")
+def test_the_principal_is_that_of_the_connection(
+    fake_broker: FakeBroker, archive: FakeArchive
+) -> None:
+    call(fake_broker, Action.RESTORE, principal="User:admin")
     assert archive.requests[0].principal == "User:ANONYMOUS"
 
 
 @pytest.mark.parametrize("action", CHANGING)
 def test_a_call_that_the_audit_log_leaves_out_changes_nothing(
-    world: World, archive: FakeArchive, action: Action
+    fake_broker: FakeBroker, archive: FakeArchive, action: Action
 ) -> None:
-    assert call(world, action, is_trial=True, is_dry_run=False) == 0
+    assert call(fake_broker, action, is_trial=True, is_dry_run=False) == 0
     assert archive.changes == []
 
 
-def test_the_audit_log_has_the_action_and_its_arguments(world: World, archive: FakeArchive) -> None:
+def test_the_audit_log_has_the_action_and_its_arguments(
+    fake_broker: FakeBroker, archive: FakeArchive
+) -> None:
     request = request_of(Action.RESTORE, '{"topic": "orders"}')
-    (entry,) = changed(CHANGES[KEY], request, send(world, request), 0)
+    (entry,) = changed(CHANGES[KEY], request, send(fake_broker, request), 0)
     assert (entry.resource_type, entry.name, entry.error) == ("ARCHIVE", "/archive/restore", 0)
     assert entry.change["configs"][0]["value"] == '{"topic": "orders"}'
 
@@ -125,11 +133,13 @@ def test_the_audit_log_has_the_action_and_its_arguments(world: World, archive: F
     ],
     ids=lambda text: repr(text)[:24],
 )
-def test_wrong_arguments_are_refused(world: World, archive: FakeArchive, text: str | None) -> None:
-    (result,) = send(world, request_of(Action.RESTORE, text)).responses
+def test_wrong_arguments_are_refused(
+    fake_broker: FakeBroker, archive: FakeArchive, text: str | None
+) -> None:
+    (result,) = send(fake_broker, request_of(Action.RESTORE, text)).responses
     assert result.error_code == ErrorCode.INVALID_REQUEST
     assert archive.requests == []
 
 
-def test_an_unknown_action_is_refused(world: World, archive: FakeArchive) -> None:
-    assert call(world, "erase") == ErrorCode.INVALID_REQUEST
+def test_an_unknown_action_is_refused(fake_broker: FakeBroker, archive: FakeArchive) -> None:
+    assert call(fake_broker, "erase") == ErrorCode.INVALID_REQUEST

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -43,12 +43,10 @@ from ottla.protocol.messages.sasl_handshake_request import SaslHandshakeRequest
 from ottla.record.build import build_batch
 from tests.support.authorizer import Refusing
 from tests.support.dispatched import ask
+from tests.support.fake_broker import FakeBroker
 from tests.support.required_rights import Case
 from tests.support.sasl import credentials
 from tests.support.willing_broker import GROUP, MEMBER, TOKEN, TOPIC, make_willing
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
 
 
 class Entries(list[Entry]):
@@ -67,8 +65,10 @@ def entries() -> Entries:
     return Entries()
 
 
-def listen(world: World, entries: Entries, key: ApiKey, version: int, request: Any) -> Any:
-    return ask(world.services, key, version, request, Audit(cast(Any, entries)))
+def listen(
+    fake_broker: FakeBroker, entries: Entries, key: ApiKey, version: int, request: Any
+) -> Any:
+    return ask(fake_broker.services, key, version, request, Audit(cast(Any, entries)))
 
 
 def made(topics: Any) -> list[TopicResult]:
@@ -80,13 +80,13 @@ def topics(*names: str, **fields: Any) -> CreateTopicsRequest:
 
 
 def test_a_change_and_a_refusal_in_one_request_have_an_entry_each(
-    world: World, entries: Entries
+    fake_broker: FakeBroker, entries: Entries
 ) -> None:
-    world.controller.respond = made
-    world.services.authorizer = Refusing(
+    fake_broker.controller.respond = made
+    fake_broker.services.authorizer = Refusing(
         (Operation.CREATE, CLUSTER_NAME), (Operation.CREATE, "closed")
     )
-    response = listen(world, entries, ApiKey.CREATE_TOPICS, 7, topics("closed", "open"))
+    response = listen(fake_broker, entries, ApiKey.CREATE_TOPICS, 7, topics("closed", "open"))
     assert {t.name: t.error_code for t in response.topics} == {"open": 0, "closed": 29}
     assert entries.results == [
         ("CREATE", "TOPIC", "closed", ErrorCode.TOPIC_AUTHORIZATION_FAILED),
@@ -96,17 +96,17 @@ def test_a_change_and_a_refusal_in_one_request_have_an_entry_each(
     assert who == {("User:ANONYMOUS", None, "127.0.0.1", "CLIENTS", "CREATE_TOPICS")}
 
 
-def test_a_trial_changes_nothing(world: World, entries: Entries) -> None:
-    world.controller.respond = made
-    listen(world, entries, ApiKey.CREATE_TOPICS, 7, topics("a", validate_only=True))
+def test_a_trial_changes_nothing(fake_broker: FakeBroker, entries: Entries) -> None:
+    fake_broker.controller.respond = made
+    listen(fake_broker, entries, ApiKey.CREATE_TOPICS, 7, topics("a", validate_only=True))
     assert entries == []
 
 
-def test_a_change_that_fails_has_its_error(world: World, entries: Entries) -> None:
-    world.controller.error = ProtocolError(ErrorCode.REQUEST_TIMED_OUT)
-    listen(world, entries, ApiKey.CREATE_TOPICS, 7, topics("a"))
+def test_a_change_that_fails_has_its_error(fake_broker: FakeBroker, entries: Entries) -> None:
+    fake_broker.controller.error = ProtocolError(ErrorCode.REQUEST_TIMED_OUT)
+    listen(fake_broker, entries, ApiKey.CREATE_TOPICS, 7, topics("a"))
     asked = CreateAclsRequest([AclCreation(2, "a", 3, "User:alice", "*", 3, 3)])
-    (result,) = listen(world, entries, ApiKey.CREATE_ACLS, 3, asked).results
+    (result,) = listen(fake_broker, entries, ApiKey.CREATE_ACLS, 3, asked).results
     assert result.error_code == ErrorCode.SECURITY_DISABLED
     assert entries.results == [
         ("CREATE", "TOPIC", "a", ErrorCode.REQUEST_TIMED_OUT),
@@ -114,10 +114,12 @@ def test_a_change_that_fails_has_its_error(world: World, entries: Entries) -> No
     ]
 
 
-def test_only_a_change_that_may_take_effect_is_described(world: World, entries: Entries) -> None:
+def test_only_a_change_that_may_take_effect_is_described(
+    fake_broker: FakeBroker, entries: Entries
+) -> None:
     for code in (ErrorCode.REQUEST_TIMED_OUT, ErrorCode.INVALID_REPLICATION_FACTOR):
-        world.controller.error = ProtocolError(code)
-        listen(world, entries, ApiKey.CREATE_TOPICS, 7, topics("a"))
+        fake_broker.controller.error = ProtocolError(code)
+        listen(fake_broker, entries, ApiKey.CREATE_TOPICS, 7, topics("a"))
     assert [entry.change for entry in entries] == [
         {"num_partitions": 1, "replication_factor": 1},
         None,
@@ -125,36 +127,38 @@ def test_only_a_change_that_may_take_effect_is_described(world: World, entries: 
 
 
 def test_a_fault_of_the_audit_log_does_not_reach_the_client(
-    world: World, entries: Entries, caplog: pytest.LogCaptureFixture
+    fake_broker: FakeBroker, entries: Entries, caplog: pytest.LogCaptureFixture
 ) -> None:
     def fail(entry: Entry) -> None:
         raise KeyError("a fault")
 
-    world.controller.respond = made
+    fake_broker.controller.respond = made
     entries.note = fail
-    (topic,) = listen(world, entries, ApiKey.CREATE_TOPICS, 7, topics("a")).topics
+    (topic,) = listen(fake_broker, entries, ApiKey.CREATE_TOPICS, 7, topics("a")).topics
     assert (topic.error_code, entries.lost) == (0, 1)
     assert "the audit log lacks a change by client at 127.0.0.1" in caplog.text
 
 
-def test_a_topic_that_is_created_on_demand_is_a_change(world: World, entries: Entries) -> None:
-    world.add_topic("known")
-    world.controller.respond = made
+def test_a_topic_that_is_created_on_demand_is_a_change(
+    fake_broker: FakeBroker, entries: Entries
+) -> None:
+    fake_broker.add_topic("known")
+    fake_broker.controller.respond = made
     names = [MetadataRequestTopic(name=name) for name in ("known", "new")]
-    listen(world, entries, ApiKey.METADATA, 12, MetadataRequest(names))
-    listen(world, entries, ApiKey.METADATA, 12, MetadataRequest(names, False))
+    listen(fake_broker, entries, ApiKey.METADATA, 12, MetadataRequest(names))
+    listen(fake_broker, entries, ApiKey.METADATA, 12, MetadataRequest(names, False))
     assert entries.results == [("CREATE", "TOPIC", "new", 0)]
 
 
 @pytest.mark.parametrize("acks", [0, 1])
 def test_a_refused_produce_is_heard_also_without_a_response(
-    world: World, entries: Entries, acks: int
+    fake_broker: FakeBroker, entries: Entries, acks: int
 ) -> None:
-    world.services.authorizer = Refusing("closed")
+    fake_broker.services.authorizer = Refusing("closed")
     data = [PartitionProduceData(0, build_batch([(None, b"value", (), 0)]))]
     request = ProduceRequest(None, acks, 1_000, [TopicProduceData("closed", partition_data=data)])
     try:
-        listen(world, entries, ApiKey.PRODUCE, 9, request)
+        listen(fake_broker, entries, ApiKey.PRODUCE, 9, request)
     except CloseConnection:
         assert acks == 0
     assert entries.results == [("WRITE", "TOPIC", "closed", 29)]
@@ -162,36 +166,38 @@ def test_a_refused_produce_is_heard_also_without_a_response(
 
 @pytest.mark.parametrize("version", [12, 13])
 def test_a_refused_fetch_is_heard_by_the_name_of_its_topic(
-    world: World, entries: Entries, version: int
+    fake_broker: FakeBroker, entries: Entries, version: int
 ) -> None:
-    world.services.authorizer = Refusing("closed")
+    fake_broker.services.authorizer = Refusing("closed")
     asked = []
     for name in ("closed", "open"):
-        (partition,) = world.add_topic(name)
+        (partition,) = fake_broker.add_topic(name)
         named = {"topic": name} if version < 13 else {"topic_id": partition.topic_id}
         asked.append(FetchTopic(**named, partitions=[FetchPartition(0, partition_max_bytes=100)]))
-    listen(world, entries, ApiKey.FETCH, version, FetchRequest(max_bytes=100, topics=asked))
+    listen(fake_broker, entries, ApiKey.FETCH, version, FetchRequest(max_bytes=100, topics=asked))
     assert entries.results == [("READ", "TOPIC", "closed", 29)]
 
 
-def test_refusals_by_handlers_are_heard(world: World, entries: Entries) -> None:
-    world.add_topic("open")
-    world.services.authorizer = Refusing("closed", CLUSTER_NAME)
-    cast(Any, world.services.authorizer).may_anything = False
-    world.services.groups = world.services.transactions = cast(
+def test_refusals_by_handlers_are_heard(fake_broker: FakeBroker, entries: Entries) -> None:
+    fake_broker.add_topic("open")
+    fake_broker.services.authorizer = Refusing("closed", CLUSTER_NAME)
+    cast(Any, fake_broker.services.authorizer).may_anything = False
+    fake_broker.services.groups = fake_broker.services.transactions = cast(
         Any, type("Coordinator", (), {"topic": type("Topic", (), {"metadata": object()})})
     )
     names = [MetadataRequestTopic(name=name) for name in ("closed", "open")]
-    listen(world, entries, ApiKey.METADATA, 12, MetadataRequest(names))
-    listen(world, entries, ApiKey.METADATA, 12, MetadataRequest(None))  # a list refuses nothing
+    listen(fake_broker, entries, ApiKey.METADATA, 12, MetadataRequest(names))
+    listen(
+        fake_broker, entries, ApiKey.METADATA, 12, MetadataRequest(None)
+    )  # a list refuses nothing
     for version in (3, 4):
         request = FindCoordinatorRequest(
             key="closed" if version < 4 else "", coordinator_keys=["closed"] if version > 3 else []
         )
-        listen(world, entries, ApiKey.FIND_COORDINATOR, version, request)
-    listen(world, entries, ApiKey.INIT_PRODUCER_ID, 4, InitProducerIdRequest(None))
+        listen(fake_broker, entries, ApiKey.FIND_COORDINATOR, version, request)
+    listen(fake_broker, entries, ApiKey.INIT_PRODUCER_ID, 4, InitProducerIdRequest(None))
     configs = IncrementalAlterConfigsRequest([AlterConfigsResource(2, "closed")])
-    listen(world, entries, ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, configs)
+    listen(fake_broker, entries, ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, configs)
     assert entries.results == [
         ("DESCRIBE", "TOPIC", "closed", 29),
         ("DESCRIBE", "GROUP", "closed", 30),
@@ -201,28 +207,30 @@ def test_refusals_by_handlers_are_heard(world: World, entries: Entries) -> None:
     ]
 
 
-def test_a_refused_group_and_a_refused_cluster_are_named(world: World, entries: Entries) -> None:
-    world.services.authorizer = Refusing("g", CLUSTER_NAME)
-    listen(world, entries, ApiKey.HEARTBEAT, 4, HeartbeatRequest("g", 1, "m"))
-    listen(world, entries, ApiKey.CREATE_ACLS, 3, CreateAclsRequest([AclCreation()]))
+def test_a_refused_group_and_a_refused_cluster_are_named(
+    fake_broker: FakeBroker, entries: Entries
+) -> None:
+    fake_broker.services.authorizer = Refusing("g", CLUSTER_NAME)
+    listen(fake_broker, entries, ApiKey.HEARTBEAT, 4, HeartbeatRequest("g", 1, "m"))
+    listen(fake_broker, entries, ApiKey.CREATE_ACLS, 3, CreateAclsRequest([AclCreation()]))
     assert entries.results == [
         ("READ", "GROUP", "g", ErrorCode.GROUP_AUTHORIZATION_FAILED),
         ("ALTER", "CLUSTER", CLUSTER_NAME, ErrorCode.CLUSTER_AUTHORIZATION_FAILED),
     ]
 
 
-def test_one_request_cannot_fill_the_log(world: World, entries: Entries) -> None:
+def test_one_request_cannot_fill_the_log(fake_broker: FakeBroker, entries: Entries) -> None:
     names = [f"t{number}" for number in range(10_000)]
-    world.services.authorizer = Refusing(CLUSTER_NAME, *names)
-    listen(world, entries, ApiKey.CREATE_TOPICS, 7, topics(*names))
+    fake_broker.services.authorizer = Refusing(CLUSTER_NAME, *names)
+    listen(fake_broker, entries, ApiKey.CREATE_TOPICS, 7, topics(*names))
     assert (len(entries), entries.lost) == (OF_CLIENT_MAX, 10_000 - OF_CLIENT_MAX)
 
 
 def test_a_request_that_changes_and_refuses_nothing_leaves_no_entry(
-    world: World, entries: Entries
+    fake_broker: FakeBroker, entries: Entries
 ) -> None:
-    world.services.authorizer = Refusing("closed")
-    listen(world, entries, ApiKey.DESCRIBE_CLUSTER, 1, DescribeClusterRequest())
+    fake_broker.services.authorizer = Refusing("closed")
+    listen(fake_broker, entries, ApiKey.DESCRIBE_CLUSTER, 1, DescribeClusterRequest())
     assert entries == []
 
 
@@ -235,20 +243,22 @@ def test_handlers_of_records_stay_as_they_are(entries: Entries) -> None:
     assert audit.wrap(specs[ApiKey.PRODUCE], has_authorizer=True) is specs[ApiKey.PRODUCE]
 
 
-def test_a_change_whose_client_is_gone_is_still_heard(world: World, entries: Entries) -> None:
-    world.controller.respond = made
+def test_a_change_whose_client_is_gone_is_still_heard(
+    fake_broker: FakeBroker, entries: Entries
+) -> None:
+    fake_broker.controller.respond = made
     spec = next(spec for spec in load_all() if spec.api_key is ApiKey.CREATE_TOPICS)
     heard = Audit(cast(Any, entries)).wrap(spec, has_authorizer=False)
-    context = world.context(ApiKey.CREATE_TOPICS, 7)
+    context = fake_broker.context(ApiKey.CREATE_TOPICS, 7)
 
-    reply = heard.handle(world.services, context, topics("a"))
+    reply = heard.handle(fake_broker.services, context, topics("a"))
     assert asyncio.iscoroutine(reply)  # a connection lets it run to its end
     asyncio.run(reply)
     assert entries.results == [("CREATE", "TOPIC", "a", 0)]
 
 
 def test_a_wrong_password_is_heard_although_its_client_is_gone(
-    world: World, entries: Entries
+    fake_broker: FakeBroker, entries: Entries
 ) -> None:
     offered = SaslSettings(mechanisms=("PLAIN",), failure_delay_ms=0)
     listener = SaslListener(
@@ -257,15 +267,15 @@ def test_a_wrong_password_is_heard_although_its_client_is_gone(
         offered,
         Mechanisms(credentials({"alice": "secret"})).offered(offered),
     )
-    context = world.context(ApiKey.SASL_AUTHENTICATE, 2)
+    context = fake_broker.context(ApiKey.SASL_AUTHENTICATE, 2)
     context.session.sasl = Authentication(listener, context.session)
     handshake, authenticate = (
         Audit(cast(Any, entries)).wrap(spec, has_authorizer=False) for spec in sasl.HANDLERS
     )
-    handshake.handle(world.services, context, SaslHandshakeRequest("PLAIN"))
+    handshake.handle(fake_broker.services, context, SaslHandshakeRequest("PLAIN"))
     assert entries == []
     request = SaslAuthenticateRequest(b"\0alice\0hunter2")
-    reply = authenticate.handle(world.services, context, request)
+    reply = authenticate.handle(fake_broker.services, context, request)
     assert asyncio.iscoroutine(reply)  # a connection lets it run to its end
     asyncio.run(reply)
     (entry,) = entries
@@ -273,49 +283,55 @@ def test_a_wrong_password_is_heard_although_its_client_is_gone(
     assert entry.reason == "authentication by PLAIN failed: wrong password of 'alice'"
 
 
-def send(world: World, entries: Entries, key: ApiKey, version: int, **fields: Any) -> None:
-    listen(world, entries, key, version, Case(key, version, fields, ()).message())
+def send(
+    fake_broker: FakeBroker, entries: Entries, key: ApiKey, version: int, **fields: Any
+) -> None:
+    listen(fake_broker, entries, key, version, Case(key, version, fields, ()).message())
 
 
 def test_a_reset_is_a_change_and_the_commit_of_a_member_is_not(
-    world: World, entries: Entries
+    fake_broker: FakeBroker, entries: Entries
 ) -> None:
-    make_willing(world)
+    make_willing(fake_broker)
     partitions = [{"committed_offset": 5, "committed_metadata": "the application's own"}]
-    topics = [{"topic_id": world.state.topic_ids[TOPIC], "partitions": partitions}]
+    topics = [{"topic_id": fake_broker.state.topic_ids[TOPIC], "partitions": partitions}]
     for generation in (1, -1):
         member = {"generation_id_or_member_epoch": generation}
-        send(world, entries, ApiKey.OFFSET_COMMIT, 10, group_id=GROUP, topics=topics, **member)
+        send(
+            fake_broker, entries, ApiKey.OFFSET_COMMIT, 10, group_id=GROUP, topics=topics, **member
+        )
     assert entries.results == [("READ", "GROUP", GROUP, 0)]
     assert entries[0].change == {
         "topics": [{"name": TOPIC, "partitions": [{"partition_index": 0, "committed_offset": 5}]}]
     }
 
 
-def test_an_abort_by_hand_names_its_topic_and_its_producer(world: World, entries: Entries) -> None:
-    make_willing(world)
+def test_an_abort_by_hand_names_its_topic_and_its_producer(
+    fake_broker: FakeBroker, entries: Entries
+) -> None:
+    make_willing(fake_broker)
     marker = {"producer_id": 7, "topics": [{"name": TOPIC, "partition_indexes": [0]}]}
-    send(world, entries, ApiKey.WRITE_TXN_MARKERS, 1, markers=[marker])
+    send(fake_broker, entries, ApiKey.WRITE_TXN_MARKERS, 1, markers=[marker])
     assert entries.results == [("CLUSTER_ACTION", "TOPIC", TOPIC, 0)]
     assert (entries[0].change["producer_id"], entries[0].change["transaction_result"]) == (7, False)
 
 
 def test_the_removal_of_a_member_is_a_change_and_its_leaving_is_not(
-    world: World, entries: Entries
+    fake_broker: FakeBroker, entries: Entries
 ) -> None:
-    make_willing(world)
+    make_willing(fake_broker)
     for member in ({"member_id": MEMBER}, {"group_instance_id": "worker-1"}):
-        send(world, entries, ApiKey.LEAVE_GROUP, 5, group_id=GROUP, members=[member])
+        send(fake_broker, entries, ApiKey.LEAVE_GROUP, 5, group_id=GROUP, members=[member])
     assert [one.change for one in entries] == [{"members": [{"group_instance_id": "worker-1"}]}]
 
 
-def test_the_end_of_a_token_names_the_token(world: World, entries: Entries) -> None:
-    make_willing(world)
+def test_the_end_of_a_token_names_the_token(fake_broker: FakeBroker, entries: Entries) -> None:
+    make_willing(fake_broker)
     token = SimpleNamespace(token_id=TOKEN)
-    cast(Any, world.services).tokens = SimpleNamespace(with_hmac={b"hmac": token}.get)
+    cast(Any, fake_broker.services).tokens = SimpleNamespace(with_hmac={b"hmac": token}.get)
     spec = next(spec for spec in load_all() if spec.api_key is ApiKey.EXPIRE_DELEGATION_TOKEN)
     spec = dataclasses.replace(spec, handle=lambda *_: api_spec(spec.api_key).response_type())
     heard = Audit(cast(Any, entries)).wrap(spec, has_authorizer=False)
     request = api_spec(spec.api_key).request_type(b"hmac", -1)
-    asyncio.run(heard.handle(world.services, world.context(spec.api_key, 2), request))
+    asyncio.run(heard.handle(fake_broker.services, fake_broker.context(spec.api_key, 2), request))
     assert [one.resource_name for one in entries] == [TOKEN]

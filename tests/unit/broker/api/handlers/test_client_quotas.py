@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -18,9 +18,7 @@ from ottla.protocol.messages.describe_client_quotas_request import (
 )
 from ottla.protocol.messages.describe_client_quotas_response import DescribeClientQuotasResponse
 from tests.support.deciding_controller import DecidingController
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 EXACT, DEFAULT, ANY = 0, 1, 2
 U: QuotaEntity = (("user", "u"),)
@@ -30,13 +28,13 @@ C: QuotaEntity = (("client-id", "c"),)
 
 
 def describe(
-    world: World, *components: ComponentData, strict: bool = False, version: int = 1
+    fake_broker: FakeBroker, *components: ComponentData, strict: bool = False, version: int = 1
 ) -> set[QuotaEntity]:
     for number, entity in enumerate((U, U_C, ANY_USER, C)):
-        world.state.quotas[entity] = {"producer_byte_rate": float(number)}
-    context = world.context(ApiKey.DESCRIBE_CLIENT_QUOTAS, version)
+        fake_broker.state.quotas[entity] = {"producer_byte_rate": float(number)}
+    context = fake_broker.context(ApiKey.DESCRIBE_CLIENT_QUOTAS, version)
     asked = DescribeClientQuotasRequest(list(components), strict)
-    reply = cast(Any, describe_client_quotas.handle(world.services, context, asked))
+    reply = cast(Any, describe_client_quotas.handle(fake_broker.services, context, asked))
     reply = DescribeClientQuotasResponse.decode(reply.encode(version), version)
     found = {
         tuple((part.entity_type, part.entity_name) for part in entry.entity): {
@@ -44,15 +42,15 @@ def describe(
         }
         for entry in reply.entries or ()
     }
-    assert all(found[entity] == world.state.quotas[entity] for entity in found)
+    assert all(found[entity] == fake_broker.state.quotas[entity] for entity in found)
     return set(found)
 
 
 @pytest.mark.parametrize("version", [0, 1])
-def test_quotas_are_found_by_whom_they_concern(world: World, version: int) -> None:
+def test_quotas_are_found_by_whom_they_concern(fake_broker: FakeBroker, version: int) -> None:
     def found(*components: tuple[str, int, str | None], strict: bool = False) -> set[QuotaEntity]:
         wanted = [ComponentData(*component) for component in components]
-        return describe(world, *wanted, strict=strict, version=version)
+        return describe(fake_broker, *wanted, strict=strict, version=version)
 
     assert found() == {U, U_C, ANY_USER, C}
     assert found(strict=True) == set()
@@ -74,19 +72,19 @@ def test_quotas_are_found_by_whom_they_concern(world: World, version: int) -> No
     ],
 )
 def test_wrong_questions(
-    world: World, component: tuple[str, int, str | None], code: ErrorCode
+    fake_broker: FakeBroker, component: tuple[str, int, str | None], code: ErrorCode
 ) -> None:
     with pytest.raises(ProtocolError) as raised:
-        describe(world, ComponentData(*component))
+        describe(fake_broker, ComponentData(*component))
     assert raised.value.code == code
     failed = describe_client_quotas.fail(DescribeClientQuotasRequest(), 1, code, "why")
     assert (failed.error_code, failed.entries) == (code, None)
 
 
 @pytest.mark.parametrize("version", [0, 1])
-def test_quotas_are_changed_entity_by_entity(world: World, version: int) -> None:
+def test_quotas_are_changed_entity_by_entity(fake_broker: FakeBroker, version: int) -> None:
     controller = DecidingController()
-    world.services.controller.quotas = QuotaAdmin(cast(Any, controller), controller.cache)
+    fake_broker.services.controller.quotas = QuotaAdmin(cast(Any, controller), controller.cache)
     controller.cluster.state.quotas[U] = {"producer_byte_rate": 5, "request_percentage": 3}
     request = altered.AlterClientQuotasRequest(
         [
@@ -103,21 +101,23 @@ def test_quotas_are_changed_entity_by_entity(world: World, version: int) -> None
             altered.EntryData([altered.EntityData("user", None)], [altered.OpData("bytes", 6)]),
         ]
     )
-    context = world.context(ApiKey.ALTER_CLIENT_QUOTAS, version)
-    reply = asyncio.run(cast(Any, alter_client_quotas.handle(world.services, context, request)))
+    context = fake_broker.context(ApiKey.ALTER_CLIENT_QUOTAS, version)
+    reply = asyncio.run(
+        cast(Any, alter_client_quotas.handle(fake_broker.services, context, request))
+    )
     reply = AlterClientQuotasResponse.decode(reply.encode(version), version)
     assert [entry.error_code for entry in reply.entries] == [0, 42, 42]
     assert [entry.entity[0].entity_name for entry in reply.entries] == ["u", "twice", None]
     assert controller.cluster.state.quotas == {U: {"producer_byte_rate": 6}}
 
 
-def test_quotas_of_addresses_are_described_apart_from_others(world: World) -> None:
+def test_quotas_of_addresses_are_described_apart_from_others(fake_broker: FakeBroker) -> None:
     address: QuotaEntity = (("ip", "10.0.0.1"),)
-    world.state.quotas[address] = {"connection_creation_rate": 5.0}
-    assert describe(world, ComponentData("ip", ANY, None)) == {address}
-    assert describe(world, ComponentData("ip", EXACT, "10.0.0.1"), strict=True) == {address}
-    assert describe(world, ComponentData("ip", DEFAULT, None)) == set()
-    assert address not in describe(world, ComponentData("user", ANY, None))
+    fake_broker.state.quotas[address] = {"connection_creation_rate": 5.0}
+    assert describe(fake_broker, ComponentData("ip", ANY, None)) == {address}
+    assert describe(fake_broker, ComponentData("ip", EXACT, "10.0.0.1"), strict=True) == {address}
+    assert describe(fake_broker, ComponentData("ip", DEFAULT, None)) == set()
+    assert address not in describe(fake_broker, ComponentData("user", ANY, None))
     with pytest.raises(ProtocolError) as refusal:
-        describe(world, ComponentData("ip", ANY, None), ComponentData("user", ANY, None))
+        describe(fake_broker, ComponentData("ip", ANY, None), ComponentData("user", ANY, None))
     assert refusal.value.code == ErrorCode.INVALID_REQUEST

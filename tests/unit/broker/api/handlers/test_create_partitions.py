@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -15,33 +15,31 @@ from ottla.protocol.messages.create_partitions_request import (
     CreatePartitionsTopic,
 )
 from ottla.protocol.messages.create_partitions_response import CreatePartitionsResponse
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 
 def call(
-    world: World, *topics: CreatePartitionsTopic, version: int = 3, **fields: Any
+    fake_broker: FakeBroker, *topics: CreatePartitionsTopic, version: int = 3, **fields: Any
 ) -> dict[str, tuple[int, str | None]]:
     asked = CreatePartitionsRequest(list(topics), **fields)
     reply = asyncio.run(
         create_partitions.handle(
-            world.services, world.context(ApiKey.CREATE_PARTITIONS, version), asked
+            fake_broker.services, fake_broker.context(ApiKey.CREATE_PARTITIONS, version), asked
         )
     )
     response = CreatePartitionsResponse.decode(reply.encode(version), version)
     return {r.name: (r.error_code, r.error_message) for r in response.results}
 
 
-def test_more_partitions_are_forwarded(world: World) -> None:
-    world.controller.respond = lambda topics: [
+def test_more_partitions_are_forwarded(fake_broker: FakeBroker) -> None:
+    fake_broker.controller.respond = lambda topics: [
         TopicResult("a", ErrorCode.NONE, None, bytes(16), 5, 3, {}),
         TopicResult("b", ErrorCode.INVALID_PARTITIONS, "it has 9", bytes(16), -1, -1, {}),
     ]
     for version in range(4):
-        world.controller.calls.clear()
+        fake_broker.controller.calls.clear()
         results = call(
-            world,
+            fake_broker,
             CreatePartitionsTopic("a", 5, None),
             CreatePartitionsTopic("b", 6, [CreatePartitionsAssignment([1, 2])]),
             version=version,
@@ -49,7 +47,7 @@ def test_more_partitions_are_forwarded(world: World) -> None:
             validate_only=True,
         )
         assert results == {"a": (0, None), "b": (37, "it has 9")}
-        assert world.controller.calls == [
+        assert fake_broker.controller.calls == [
             (
                 "create_partitions",
                 [NewPartitions("a", 5, None), NewPartitions("b", 6, [(1, 2)])],
@@ -58,16 +56,18 @@ def test_more_partitions_are_forwarded(world: World) -> None:
         ]
 
 
-def test_a_topic_named_twice_is_refused(world: World) -> None:
+def test_a_topic_named_twice_is_refused(fake_broker: FakeBroker) -> None:
     topic = CreatePartitionsTopic("a", 5, None)
-    results = call(world, topic, topic)
+    results = call(fake_broker, topic, topic)
     assert results["a"][0] == ErrorCode.INVALID_REQUEST
-    assert world.controller.calls == []
+    assert fake_broker.controller.calls == []
 
 
-def test_a_controller_that_does_not_respond_is_reported_for_every_topic(world: World) -> None:
-    world.controller.error = ProtocolError(ErrorCode.NOT_CONTROLLER, "none")
-    assert call(world, CreatePartitionsTopic("a", 5, None)) == {"a": (41, "none")}
+def test_a_controller_that_does_not_respond_is_reported_for_every_topic(
+    fake_broker: FakeBroker,
+) -> None:
+    fake_broker.controller.error = ProtocolError(ErrorCode.NOT_CONTROLLER, "none")
+    assert call(fake_broker, CreatePartitionsTopic("a", 5, None)) == {"a": (41, "none")}
 
 
 @pytest.mark.parametrize("version", range(4))

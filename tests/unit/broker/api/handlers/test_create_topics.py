@@ -1,53 +1,27 @@
 from __future__ import annotations
 
-import asyncio
-from typing import TYPE_CHECKING, Any
-
 import pytest
 
 from broker.api.handlers import create_topics
 from broker.control.requests import NewTopic, TopicResult
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_request import (
     CreatableReplicaAssignment,
-    CreatableTopic,
     CreatableTopicConfig,
     CreateTopicsRequest,
 )
-from ottla.protocol.messages.create_topics_response import CreateTopicsResponse
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
-
-
-def topic(name: str = "t", count: int = 3, factor: int = 2, **fields: Any) -> CreatableTopic:
-    return CreatableTopic(name, count, factor, **fields)
-
-
-def call(
-    world: World, *topics: CreatableTopic, version: int = 7, **fields: Any
-) -> CreateTopicsResponse:
-    asked = CreateTopicsRequest(list(topics), **fields)
-    reply = asyncio.run(
-        create_topics.handle(world.services, world.context(ApiKey.CREATE_TOPICS, version), asked)
-    )
-    return CreateTopicsResponse.decode(reply.encode(version), version)
-
-
-def made(topics: list[NewTopic]) -> list[TopicResult]:
-    return [
-        TopicResult(t.name, ErrorCode.NONE, None, b"i" * 16, 3, 2, {"a": "1", "retention.ms": "5"})
-        for t in topics
-    ]
+from tests.support.fake_broker import FakeBroker
+from tests.unit.broker.api.handlers.create_topics_calls import call, made, topic
 
 
 @pytest.mark.parametrize("version", range(2, 8))
-def test_a_topic_is_forwarded_and_reported_as_it_was_created(world: World, version: int) -> None:
-    world.controller.respond = made
+def test_a_topic_is_forwarded_and_reported_as_it_was_created(
+    fake_broker: FakeBroker, version: int
+) -> None:
+    fake_broker.controller.respond = made
     config = CreatableTopicConfig("retention.ms", "5")
-    response = call(world, topic(configs=[config]), version=version, timeout_ms=700)
-    assert world.controller.calls == [
+    response = call(fake_broker, topic(configs=[config]), version=version, timeout_ms=700)
+    assert fake_broker.controller.calls == [
         (
             "create_topics",
             [NewTopic("t", 3, 2, None, {"retention.ms": "5"})],
@@ -66,16 +40,16 @@ def test_a_topic_is_forwarded_and_reported_as_it_was_created(world: World, versi
         assert result.topic_id == b"i" * 16
 
 
-def test_defaults_assignments_and_a_trial_are_passed_on(world: World) -> None:
-    world.controller.respond = made
+def test_defaults_assignments_and_a_trial_are_passed_on(fake_broker: FakeBroker) -> None:
+    fake_broker.controller.respond = made
     assignments = [CreatableReplicaAssignment(0, [1, 2]), CreatableReplicaAssignment(1, [2, 3])]
     call(
-        world,
+        fake_broker,
         topic("a", -1, -1),
         topic("b", -1, -1, assignments=assignments),
         validate_only=True,
     )
-    ((_, topics, options),) = world.controller.calls
+    ((_, topics, options),) = fake_broker.controller.calls
     assert topics == [
         NewTopic("a", -1, -1, None, {}),
         NewTopic("b", -1, -1, {0: (1, 2), 1: (2, 3)}, {}),
@@ -83,11 +57,13 @@ def test_defaults_assignments_and_a_trial_are_passed_on(world: World) -> None:
     assert options["validate_only"] is True
 
 
-def test_what_is_wrong_without_looking_at_the_cluster_is_not_forwarded(world: World) -> None:
-    world.controller.respond = made
+def test_what_is_wrong_without_looking_at_the_cluster_is_not_forwarded(
+    fake_broker: FakeBroker,
+) -> None:
+    fake_broker.controller.respond = made
     assignment = CreatableReplicaAssignment(0, [1])
     response = call(
-        world,
+        fake_broker,
         topic("twice"),
         topic("twice"),
         topic("both", assignments=[assignment]),
@@ -103,27 +79,29 @@ def test_what_is_wrong_without_looking_at_the_cluster_is_not_forwarded(world: Wo
         "good": 0,
     }
     assert all(t.error_message for t in response.topics if t.error_code)
-    assert [t.name for t in world.controller.calls[0][1]] == ["good"]
+    assert [t.name for t in fake_broker.controller.calls[0][1]] == ["good"]
 
 
-def test_of_a_setting_that_is_given_twice_the_last_value_counts(world: World) -> None:
-    world.controller.respond = made
+def test_of_a_setting_that_is_given_twice_the_last_value_counts(fake_broker: FakeBroker) -> None:
+    fake_broker.controller.respond = made
     configs = [CreatableTopicConfig("retention.ms", value) for value in ("4", "5")]
-    assert call(world, topic(configs=configs)).topics[0].error_code == 0
-    assert world.controller.calls[0][1] == [NewTopic("t", 3, 2, None, {"retention.ms": "5"})]
+    assert call(fake_broker, topic(configs=configs)).topics[0].error_code == 0
+    assert fake_broker.controller.calls[0][1] == [NewTopic("t", 3, 2, None, {"retention.ms": "5"})]
 
 
-def test_the_controllers_refusals_are_per_topic(world: World) -> None:
-    world.controller.respond = lambda topics: [
+def test_the_controllers_refusals_are_per_topic(fake_broker: FakeBroker) -> None:
+    fake_broker.controller.respond = lambda topics: [
         TopicResult("t", ErrorCode.TOPIC_ALREADY_EXISTS, "it exists", bytes(16), -1, -1, {})
     ]
-    (result,) = call(world, topic()).topics
+    (result,) = call(fake_broker, topic()).topics
     assert (result.error_code, result.error_message) == (36, "it exists")
 
 
-def test_a_controller_that_does_not_respond_is_reported_for_every_topic(world: World) -> None:
-    world.controller.error = ProtocolError(ErrorCode.NOT_CONTROLLER, "no controller")
-    response = call(world, topic("a"), topic("b"))
+def test_a_controller_that_does_not_respond_is_reported_for_every_topic(
+    fake_broker: FakeBroker,
+) -> None:
+    fake_broker.controller.error = ProtocolError(ErrorCode.NOT_CONTROLLER, "no controller")
+    response = call(fake_broker, topic("a"), topic("b"))
     assert {t.name: t.error_code for t in response.topics} == {"a": 41, "b": 41}
 
 
@@ -135,8 +113,8 @@ def test_a_failure_as_a_whole() -> None:
     response.encode(7)
 
 
-def test_a_tiered_topic_is_refused_without_an_archive(world: World) -> None:
+def test_a_tiered_topic_is_refused_without_an_archive(fake_broker: FakeBroker) -> None:
     config = CreatableTopicConfig("remote.storage.enable", "true")
-    (result,) = call(world, topic(configs=[config])).topics
+    (result,) = call(fake_broker, topic(configs=[config])).topics
     assert result.error_code == ErrorCode.INVALID_CONFIG
     assert "ottla.archive.url" in (result.error_message or "")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -25,28 +25,28 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_request import CreatableTopicConfig
 from ottla.protocol.messages.delete_topics_request import DeleteTopicsRequest
 from tests.support.authorizer import Refusing
-from tests.unit.broker.api.handlers.test_create_topics import call, made, topic
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
+from tests.unit.broker.api.handlers.create_topics_calls import call, made, topic
 
 ID = bytes([7] * 16)
 REFUSED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
-def prepare(world: World, without: Operation | None = None) -> None:
-    state = world.services.metadata.state = ClusterState()
+def prepare(fake_broker: FakeBroker, without: Operation | None = None) -> None:
+    state = fake_broker.services.metadata.state = ClusterState()
     state.replay(DeletedTopic(ID, "gone", (1,), Undeletion(5, 9, {})))
     state.replay(DeletedPartitions(ID, (PartitionMetadata(ID, 0, (1,), (1,), 1, 0, 0),)))
     refused = [] if without is None else [(without, "gone")]
-    world.services.authorizer = Refusing(CLUSTER_NAME, *refused)
+    fake_broker.services.authorizer = Refusing(CLUSTER_NAME, *refused)
 
 
-def undelete(world: World, name: str, value: str = uuid_text(ID), count: int = -1) -> int:
-    world.controller.respond = made
+def undelete(
+    fake_broker: FakeBroker, name: str, value: str = uuid_text(ID), count: int = -1
+) -> int:
+    fake_broker.controller.respond = made
     asked = topic(name, count, -1, configs=[CreatableTopicConfig(UNDELETE, value)])
-    code = call(world, asked).topics[0].error_code
-    assert bool(world.controller.calls) == (code == 0)
+    code = call(fake_broker, asked).topics[0].error_code
+    assert bool(fake_broker.controller.calls) == (code == 0)
     return code
 
 
@@ -61,34 +61,42 @@ def undelete(world: World, name: str, value: str = uuid_text(ID), count: int = -
     ],
 )
 def test_an_undeletion_needs_delete_and_under_another_name_also_read(
-    world: World, without: Operation | None, name: str, code: int
+    fake_broker: FakeBroker, without: Operation | None, name: str, code: int
 ) -> None:
-    prepare(world, without)
-    assert undelete(world, name) == code
+    prepare(fake_broker, without)
+    assert undelete(fake_broker, name) == code
 
 
-def test_an_undeletion_that_this_broker_cannot_check_is_not_forwarded(world: World) -> None:
-    prepare(world)
-    assert undelete(world, "gone", uuid_text(bytes([8] * 16))) == ErrorCode.INVALID_CONFIG
-    assert undelete(world, "gone", "no id") == ErrorCode.INVALID_CONFIG
-    assert undelete(world, "gone", count=3) == ErrorCode.INVALID_REQUEST
+def test_an_undeletion_that_this_broker_cannot_check_is_not_forwarded(
+    fake_broker: FakeBroker,
+) -> None:
+    prepare(fake_broker)
+    assert undelete(fake_broker, "gone", uuid_text(bytes([8] * 16))) == ErrorCode.INVALID_CONFIG
+    assert undelete(fake_broker, "gone", "no id") == ErrorCode.INVALID_CONFIG
+    assert undelete(fake_broker, "gone", count=3) == ErrorCode.INVALID_REQUEST
 
 
 @pytest.mark.parametrize("without", [None, Operation.DESCRIBE])
-def test_the_list_has_what_the_client_may_describe(world: World, without: Operation | None) -> None:
-    prepare(world, without)
-    session = world.context(ApiKey.DESCRIBE_CONFIGS, 4).session
-    entries = deleted_topic_entries(world.services, session)
+def test_the_list_has_what_the_client_may_describe(
+    fake_broker: FakeBroker, without: Operation | None
+) -> None:
+    prepare(fake_broker, without)
+    session = fake_broker.context(ApiKey.DESCRIBE_CONFIGS, 4).session
+    entries = deleted_topic_entries(fake_broker.services, session)
     found = [UndeletableTopic.decode(entry.value or "") for entry in entries]
     assert found == ([] if without else [UndeletableTopic("gone", ID, 1, 5, 9)])
 
 
 @pytest.mark.parametrize("without", [None, Operation.DELETE])
-def test_a_purge_needs_delete_on_the_former_name(world: World, without: Operation | None) -> None:
-    prepare(world, without)
-    world.controller.respond = lambda _: [TopicResult("", ErrorCode.NONE, None, ID, -1, -1, {})]
+def test_a_purge_needs_delete_on_the_former_name(
+    fake_broker: FakeBroker, without: Operation | None
+) -> None:
+    prepare(fake_broker, without)
+    fake_broker.controller.respond = lambda _: [
+        TopicResult("", ErrorCode.NONE, None, ID, -1, -1, {})
+    ]
     request = DeleteTopicsRequest(topic_names=[deleted_name("gone", ID)])
-    context = world.context(ApiKey.DELETE_TOPICS, 5)
-    response: Any = asyncio.run(delete_topics.handle(world.services, context, request))
+    context = fake_broker.context(ApiKey.DELETE_TOPICS, 5)
+    response: Any = asyncio.run(delete_topics.handle(fake_broker.services, context, request))
     assert response.responses[0].error_code == (REFUSED if without else 0)
-    assert bool(world.controller.calls) == (without is None)
+    assert bool(fake_broker.controller.calls) == (without is None)

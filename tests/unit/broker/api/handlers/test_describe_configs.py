@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import json
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -25,23 +25,21 @@ from ottla.protocol.messages.describe_configs_response import (
     DescribeConfigsResponse,
     DescribeConfigsResult,
 )
+from tests.support.fake_broker import FakeBroker
 from tests.support.node_settings import changed, node_settings
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
 
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 
 
 @pytest.fixture(autouse=True)
-def settings(world: World) -> NodeSettings:
+def settings(fake_broker: FakeBroker) -> NodeSettings:
     settings = node_settings(ssl_key_password="hush", delegation_token_secret_key="hush")
-    world.services.settings = settings
+    fake_broker.services.settings = settings
     return settings
 
 
 def call(
-    world: World,
+    fake_broker: FakeBroker,
     resource_type: int,
     name: str,
     keys: list[str] | None = None,
@@ -50,8 +48,8 @@ def call(
 ) -> DescribeConfigsResult:
     fields = {"include_synonyms": True, "include_documentation": version >= 3} | fields
     reply = describe_configs.handle(
-        world.services,
-        world.context(ApiKey.DESCRIBE_CONFIGS, version),
+        fake_broker.services,
+        fake_broker.context(ApiKey.DESCRIBE_CONFIGS, version),
         DescribeConfigsRequest([DescribeConfigsResource(resource_type, name, keys)], **fields),
     )
     if inspect.isawaitable(reply):
@@ -66,9 +64,11 @@ def synonyms(config: DescribeConfigsResourceResult) -> list[tuple[str, str | Non
 
 
 @pytest.mark.parametrize("version", [1, 2, 3, 4])
-def test_a_topic_has_all_settings_with_their_defaults(world: World, version: int) -> None:
-    world.add_topic("t")
-    result = call(world, TOPIC, "t", version=version)
+def test_a_topic_has_all_settings_with_their_defaults(
+    fake_broker: FakeBroker, version: int
+) -> None:
+    fake_broker.add_topic("t")
+    result = call(fake_broker, TOPIC, "t", version=version)
     assert [c.name for c in result.configs] == sorted(TOPIC_CONFIGS)
     retention = next(c for c in result.configs if c.name == "retention.ms")
     assert (retention.value, retention.config_source, retention.read_only) == (
@@ -83,23 +83,23 @@ def test_a_topic_has_all_settings_with_their_defaults(world: World, version: int
 
 
 def test_a_topics_own_setting_comes_before_the_brokers_and_the_default(
-    world: World, settings: NodeSettings
+    fake_broker: FakeBroker, settings: NodeSettings
 ) -> None:
-    world.add_topic("t")
-    world.state.default_min_insync_replicas = 2
-    world.services.settings = changed(
+    fake_broker.add_topic("t")
+    fake_broker.state.default_min_insync_replicas = 2
+    fake_broker.services.settings = changed(
         settings,
         min_insync_replicas=4,  # of no account
         log_cleanup_policy="compact",
     )
-    (config,) = call(world, TOPIC, "t", ["cleanup.policy"]).configs
+    (config,) = call(fake_broker, TOPIC, "t", ["cleanup.policy"]).configs
     assert synonyms(config) == [
         ("log.cleanup.policy", "compact", 4), ("log.cleanup.policy", "delete", 5)
     ]  # fmt: skip
-    (config,) = call(world, TOPIC, "t", ["min.insync.replicas"]).configs
+    (config,) = call(fake_broker, TOPIC, "t", ["min.insync.replicas"]).configs
     assert (config.value, config.config_source) == ("2", 4)
-    world.state.configs["topic", "t"] = {"min.insync.replicas": "3"}
-    (config,) = call(world, TOPIC, "t", ["min.insync.replicas", "no.such"]).configs
+    fake_broker.state.configs["topic", "t"] = {"min.insync.replicas": "3"}
+    (config,) = call(fake_broker, TOPIC, "t", ["min.insync.replicas", "no.such"]).configs
     assert (config.value, config.config_source) == ("3", 1)
     assert synonyms(config) == [
         ("min.insync.replicas", "3", 1),
@@ -108,21 +108,21 @@ def test_a_topics_own_setting_comes_before_the_brokers_and_the_default(
     ]
 
 
-def test_synonyms_and_documentation_only_on_demand(world: World) -> None:
-    world.add_topic("t")
-    result = call(world, TOPIC, "t", include_synonyms=False, include_documentation=False)
+def test_synonyms_and_documentation_only_on_demand(fake_broker: FakeBroker) -> None:
+    fake_broker.add_topic("t")
+    result = call(fake_broker, TOPIC, "t", include_synonyms=False, include_documentation=False)
     assert all(c.synonyms == [] and c.documentation is None for c in result.configs)
 
 
 @pytest.mark.parametrize(("name", "code"), [("nothing", 3), ("a/b", 17)])
-def test_a_topic_that_is_not_there(world: World, name: str, code: int) -> None:
-    result = call(world, TOPIC, name)
+def test_a_topic_that_is_not_there(fake_broker: FakeBroker, name: str, code: int) -> None:
+    result = call(fake_broker, TOPIC, name)
     assert (result.error_code, result.configs) == (code, [])
     assert result.error_message
 
 
-def test_a_broker_tells_its_settings_and_no_secret(world: World) -> None:
-    configs = {c.name: c for c in call(world, BROKER, "1").configs}
+def test_a_broker_tells_its_settings_and_no_secret(fake_broker: FakeBroker) -> None:
+    configs = {c.name: c for c in call(fake_broker, BROKER, "1").configs}
     assert configs["node.id"].value == "1"
     assert configs["node.id"].config_source == 4
     assert configs["message.max.bytes"].value == "1048588"
@@ -138,17 +138,17 @@ def test_a_broker_tells_its_settings_and_no_secret(world: World) -> None:
         assert all(s.value is None for s in secret.synonyms)
     assert {c.name for c in configs.values() if not c.read_only} == set(DYNAMIC_BROKER_CONFIGS)
     assert "hush" not in repr(configs)
-    assert [c.name for c in call(world, BROKER, "1", ["node.id"]).configs] == ["node.id"]
+    assert [c.name for c in call(fake_broker, BROKER, "1", ["node.id"]).configs] == ["node.id"]
 
 
-def test_a_broker_responds_for_itself_alone(world: World) -> None:
-    world.state.brokers[2] = SimpleNamespace(fenced=False)  # type: ignore[assignment]
-    assert call(world, BROKER, "2").error_code == ErrorCode.INVALID_REQUEST
-    result = call(world, BROKER, "")
+def test_a_broker_responds_for_itself_alone(fake_broker: FakeBroker) -> None:
+    fake_broker.state.brokers[2] = SimpleNamespace(fenced=False)  # type: ignore[assignment]
+    assert call(fake_broker, BROKER, "2").error_code == ErrorCode.INVALID_REQUEST
+    result = call(fake_broker, BROKER, "")
     assert (result.error_code, result.configs) == (0, [])
 
 
-def test_a_broker_reports_which_program_a_controller_runs(world: World) -> None:
+def test_a_broker_reports_which_program_a_controller_runs(fake_broker: FakeBroker) -> None:
     software = control_pb2.Software(version="0.2.0", level_min=7, level_max=26)
     voters = [control_pb2.QuorumReplica(node_id=8, software=software)]
     voters.append(control_pb2.QuorumReplica(node_id=9))  # it has not called the active controller
@@ -156,39 +156,39 @@ def test_a_broker_reports_which_program_a_controller_runs(world: World) -> None:
     async def describe(timeout_ms: int) -> control_pb2.DescribeQuorumResponse:
         return control_pb2.DescribeQuorumResponse(voters=voters)
 
-    world.services.controller.voters = SimpleNamespace(describe=describe)  # type: ignore[assignment]
-    configs = call(world, BROKER, "8").configs
+    fake_broker.services.controller.voters = SimpleNamespace(describe=describe)  # type: ignore[assignment]
+    configs = call(fake_broker, BROKER, "8").configs
     assert all(one.read_only for one in configs)
     assert {one.name: one.value for one in configs} == {
         "ottla.version": "0.2.0",
         "ottla.level.min": "7",
         "ottla.level.max": "26",
     }
-    assert [one.name for one in call(world, BROKER, "8", ["ottla.version"]).configs] == [
+    assert [one.name for one in call(fake_broker, BROKER, "8", ["ottla.version"]).configs] == [
         "ottla.version"
     ]
-    assert call(world, BROKER, "9").error_code == ErrorCode.INVALID_REQUEST
+    assert call(fake_broker, BROKER, "9").error_code == ErrorCode.INVALID_REQUEST
 
 
 def test_what_was_changed_at_run_time_goes_before_the_file(
-    world: World, settings: NodeSettings
+    fake_broker: FakeBroker, settings: NodeSettings
 ) -> None:
-    world.add_topic("t")
-    world.services.settings = changed(settings, max_connections=50, log_retention_ms=4)
-    world.state.configs["broker", ""] = {"max.connections": "60", "log.retention.ms": "3"}
-    (config,) = call(world, BROKER, "1", ["max.connections"]).configs
+    fake_broker.add_topic("t")
+    fake_broker.services.settings = changed(settings, max_connections=50, log_retention_ms=4)
+    fake_broker.state.configs["broker", ""] = {"max.connections": "60", "log.retention.ms": "3"}
+    (config,) = call(fake_broker, BROKER, "1", ["max.connections"]).configs
     assert (config.value, config.config_source, config.read_only) == ("60", 3, False)
-    world.state.configs["broker", "1"] = {"max.connections": "70", "log.retention.ms": "2"}
-    world.state.configs["broker", "2"] = {"max.connections": "80"}
-    (config,) = call(world, BROKER, "1", ["max.connections"]).configs
+    fake_broker.state.configs["broker", "1"] = {"max.connections": "70", "log.retention.ms": "2"}
+    fake_broker.state.configs["broker", "2"] = {"max.connections": "80"}
+    (config,) = call(fake_broker, BROKER, "1", ["max.connections"]).configs
     assert synonyms(config) == [
         ("max.connections", "70", 2),
         ("max.connections", "60", 3),
         ("max.connections", "50", 4),
         ("max.connections", "10000", 5),
     ]
-    world.state.configs["topic", "t"] = {"retention.ms": "1"}
-    (config,) = call(world, TOPIC, "t", ["retention.ms"]).configs
+    fake_broker.state.configs["topic", "t"] = {"retention.ms": "1"}
+    (config,) = call(fake_broker, TOPIC, "t", ["retention.ms"]).configs
     assert synonyms(config) == [
         ("retention.ms", "1", 1),
         ("log.retention.ms", "2", 2),
@@ -198,31 +198,33 @@ def test_what_was_changed_at_run_time_goes_before_the_file(
     ]
 
 
-def test_the_default_of_all_brokers_is_what_was_set_and_no_more(world: World) -> None:
-    world.state.configs["broker", ""] = {"max.connections": "60", "log.retention.ms": "3"}
-    configs = call(world, BROKER, "").configs
+def test_the_default_of_all_brokers_is_what_was_set_and_no_more(fake_broker: FakeBroker) -> None:
+    fake_broker.state.configs["broker", ""] = {"max.connections": "60", "log.retention.ms": "3"}
+    configs = call(fake_broker, BROKER, "").configs
     assert [(c.name, c.value, c.config_source) for c in configs] == [
         ("log.retention.ms", "3", 3),
         ("max.connections", "60", 3),
     ]
-    assert [c.name for c in call(world, BROKER, "", ["max.connections", "x"]).configs] == [
+    assert [c.name for c in call(fake_broker, BROKER, "", ["max.connections", "x"]).configs] == [
         "max.connections"
     ]
 
 
-def test_elections_go_by_the_controllers_file(world: World) -> None:
-    world.state.default_unclean_election = True
-    (config,) = call(world, BROKER, "1", ["unclean.leader.election.enable"]).configs
+def test_elections_go_by_the_controllers_file(fake_broker: FakeBroker) -> None:
+    fake_broker.state.default_unclean_election = True
+    (config,) = call(fake_broker, BROKER, "1", ["unclean.leader.election.enable"]).configs
     assert synonyms(config) == [
         ("unclean.leader.election.enable", "true", 4),
         ("unclean.leader.election.enable", "false", 5),
     ]
 
 
-def test_a_group_has_settings_before_it_has_members(world: World, settings: NodeSettings) -> None:
-    world.services.settings = changed(settings, group_consumer_session_timeout_ms=50_000)
-    world.state.configs["group", "g"] = {"consumer.heartbeat.interval.ms": "6000"}
-    configs = {config.name: config for config in call(world, GROUP, "g").configs}
+def test_a_group_has_settings_before_it_has_members(
+    fake_broker: FakeBroker, settings: NodeSettings
+) -> None:
+    fake_broker.services.settings = changed(settings, group_consumer_session_timeout_ms=50_000)
+    fake_broker.state.configs["group", "g"] = {"consumer.heartbeat.interval.ms": "6000"}
+    configs = {config.name: config for config in call(fake_broker, GROUP, "g").configs}
     heartbeat = configs["consumer.heartbeat.interval.ms"]
     session = configs["consumer.session.timeout.ms"]
     assert synonyms(heartbeat) == [
@@ -230,57 +232,57 @@ def test_a_group_has_settings_before_it_has_members(world: World, settings: Node
         ("group.consumer.heartbeat.interval.ms", "5000", 5),
     ]
     assert (session.value, session.config_source) == ("50000", 4)
-    assert call(world, GROUP, "").error_code == ErrorCode.INVALID_REQUEST
+    assert call(fake_broker, GROUP, "").error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_no_names_stand_for_all_settings(world: World) -> None:
+def test_no_names_stand_for_all_settings(fake_broker: FakeBroker) -> None:
     for resource_type, name in ((GROUP, "g"), (BROKER, "1"), (CLIENT_METRICS, "s")):
-        asked = call(world, resource_type, name, [])
+        asked = call(fake_broker, resource_type, name, [])
         assert asked.configs
-        assert asked.configs == call(world, resource_type, name, None).configs
+        assert asked.configs == call(fake_broker, resource_type, name, None).configs
 
 
-def test_a_setting_of_kafkas_is_reported_once_it_was_set(world: World) -> None:
-    assert call(world, BROKER, "1", ["num.io.threads"]).configs == []
-    world.state.configs["broker", ""] = {"num.io.threads": "8"}
-    (threads,) = call(world, BROKER, "1", ["num.io.threads"]).configs
+def test_a_setting_of_kafkas_is_reported_once_it_was_set(fake_broker: FakeBroker) -> None:
+    assert call(fake_broker, BROKER, "1", ["num.io.threads"]).configs == []
+    fake_broker.state.configs["broker", ""] = {"num.io.threads": "8"}
+    (threads,) = call(fake_broker, BROKER, "1", ["num.io.threads"]).configs
     assert synonyms(threads) == [("num.io.threads", "8", 3), ("num.io.threads", "8", 5)]
     assert not threads.read_only
 
 
-def test_stored_values_are_reported_in_canonical_form(world: World) -> None:
+def test_stored_values_are_reported_in_canonical_form(fake_broker: FakeBroker) -> None:
     throttled = "leader.replication.throttled.replicas"
     long_list = ",".join(f"{index}:1" for index in range(20_000))
-    world.state.configs["group", "g"] = {"consumer.heartbeat.interval.ms": " +6000 "}
-    world.state.configs["broker", ""] = {"log.retention.ms": " 7", "unknown.here": "1"}
-    world.state.configs["broker", "1"] = {"log.cleanup.policy": "compact, delete"}
-    (heartbeat,) = call(world, GROUP, "g", ["consumer.heartbeat.interval.ms"]).configs
+    fake_broker.state.configs["group", "g"] = {"consumer.heartbeat.interval.ms": " +6000 "}
+    fake_broker.state.configs["broker", ""] = {"log.retention.ms": " 7", "unknown.here": "1"}
+    fake_broker.state.configs["broker", "1"] = {"log.cleanup.policy": "compact, delete"}
+    (heartbeat,) = call(fake_broker, GROUP, "g", ["consumer.heartbeat.interval.ms"]).configs
     assert heartbeat.value == "6000"
-    assert [(c.name, c.value) for c in call(world, BROKER, "").configs] == [
+    assert [(c.name, c.value) for c in call(fake_broker, BROKER, "").configs] == [
         ("log.retention.ms", "7")
     ]
-    (policy,) = call(world, BROKER, "1", ["log.cleanup.policy"]).configs
+    (policy,) = call(fake_broker, BROKER, "1", ["log.cleanup.policy"]).configs
     assert policy.value == "compact,delete"
-    world.add_topic("t")
-    world.state.configs["topic", "t"] = {throttled: long_list}
-    (cut,) = call(world, TOPIC, "t", [throttled], version=1).configs
+    fake_broker.add_topic("t")
+    fake_broker.state.configs["topic", "t"] = {throttled: long_list}
+    (cut,) = call(fake_broker, TOPIC, "t", [throttled], version=1).configs
     assert cut.value is not None
     assert cut.value.endswith("…")
     assert long_list.startswith(cut.value[:-1])
 
 
-def test_a_subscription_to_client_metrics(world: World) -> None:
-    world.state.configs["client-metrics", "s"] = {"metrics": "org.apache.kafka.producer."}
-    interval, match, metrics = call(world, CLIENT_METRICS, "s").configs
+def test_a_subscription_to_client_metrics(fake_broker: FakeBroker) -> None:
+    fake_broker.state.configs["client-metrics", "s"] = {"metrics": "org.apache.kafka.producer."}
+    interval, match, metrics = call(fake_broker, CLIENT_METRICS, "s").configs
     assert synonyms(metrics) == [("metrics", "org.apache.kafka.producer.", 7), ("metrics", "", 5)]
     assert (interval.name, interval.value, interval.config_source) == ("interval.ms", "300000", 5)
     assert (match.name, match.config_type) == ("match", 7)
-    assert call(world, CLIENT_METRICS, "").error_code == ErrorCode.INVALID_REQUEST
+    assert call(fake_broker, CLIENT_METRICS, "").error_code == ErrorCode.INVALID_REQUEST
 
 
 @pytest.mark.parametrize("resource_type", [0, 8, 99])
-def test_other_resources_have_no_settings(world: World, resource_type: int) -> None:
-    result = call(world, resource_type, "x")
+def test_other_resources_have_no_settings(fake_broker: FakeBroker, resource_type: int) -> None:
+    result = call(fake_broker, resource_type, "x")
     assert result.error_code == ErrorCode.INVALID_REQUEST
     assert result.error_message
 
@@ -292,17 +294,23 @@ def test_a_failure_as_a_whole() -> None:
     response.encode(4)
 
 
-def test_the_cluster_has_min_insync_replicas_as_a_default_of_all_brokers(world: World) -> None:
-    world.state.features["metadata.version"] = 27
-    world.add_topic("t")
-    (config,) = call(world, TOPIC, "t", ["min.insync.replicas"]).configs
+def test_the_cluster_has_min_insync_replicas_as_a_default_of_all_brokers(
+    fake_broker: FakeBroker,
+) -> None:
+    fake_broker.state.features["metadata.version"] = 27
+    fake_broker.add_topic("t")
+    (config,) = call(fake_broker, TOPIC, "t", ["min.insync.replicas"]).configs
     assert config.config_source == 3  # DYNAMIC_DEFAULT_BROKER_CONFIG
-    assert [c.name for c in call(world, BROKER, "").configs] == ["min.insync.replicas"]
+    assert [c.name for c in call(fake_broker, BROKER, "").configs] == ["min.insync.replicas"]
 
 
-def test_a_broker_reports_its_problems_only_when_it_is_asked_for_them(world: World) -> None:
-    world.services.problems = lambda: [Problem(ProblemKind.DISK_FULL, "x" * 1000, "free it")] * 99
-    assert "ottla.problems" not in [c.name for c in call(world, BROKER, "1").configs]
-    (entry,) = call(world, BROKER, "1", ["ottla.problems"]).configs
+def test_a_broker_reports_its_problems_only_when_it_is_asked_for_them(
+    fake_broker: FakeBroker,
+) -> None:
+    fake_broker.services.problems = lambda: (
+        [Problem(ProblemKind.DISK_FULL, "x" * 1000, "free it")] * 99
+    )
+    assert "ottla.problems" not in [c.name for c in call(fake_broker, BROKER, "1").configs]
+    (entry,) = call(fake_broker, BROKER, "1", ["ottla.problems"]).configs
     assert len(entry.value) < 2**15
     assert json.loads(entry.value)[0]["remedy"] == "free it"

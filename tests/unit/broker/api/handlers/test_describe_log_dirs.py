@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -18,17 +17,14 @@ from storage.checkpoints import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.manager import LogManager
 from tests.support.disk import append, batch
+from tests.support.fake_broker import FakeBroker
 from tests.support.memory_vfs import MemoryVfs
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
-
 
 CAPACITY = 9_000_000
 
 
 @pytest.fixture
-def logs(world: World) -> LogManager:
+def logs(fake_broker: FakeBroker) -> LogManager:
     """Topic t with two partitions, one in each directory; the second one is empty."""
     manager = LogManager.open(
         ["/a", "/b"],
@@ -42,16 +38,16 @@ def logs(world: World) -> LogManager:
     for index in (0, 1):
         manager.open_log("t", index, bytes(16), LogConfig())
     append(manager.logs()[0], batch(1))
-    world.log_manager = manager  # type: ignore[attr-defined]
+    fake_broker.log_manager = manager  # type: ignore[attr-defined]
     return manager
 
 
 def call(
-    world: World, topics: list[DescribableLogDirTopic] | None = None, version: int = 5
+    fake_broker: FakeBroker, topics: list[DescribableLogDirTopic] | None = None, version: int = 5
 ) -> DescribeLogDirsResponse:
-    context = world.context(ApiKey.DESCRIBE_LOG_DIRS, version)
+    context = fake_broker.context(ApiKey.DESCRIBE_LOG_DIRS, version)
     asked = DescribeLogDirsRequest(topics)
-    reply = asyncio.run(describe_log_dirs.handle(world.services, context, asked))
+    reply = asyncio.run(describe_log_dirs.handle(fake_broker.services, context, asked))
     return DescribeLogDirsResponse.decode(reply.encode(version), version)
 
 
@@ -66,9 +62,9 @@ def sizes(response: DescribeLogDirsResponse) -> dict[tuple[str, str, int], int]:
 
 @pytest.mark.parametrize("version", range(1, 6))
 def test_every_log_with_its_size_and_every_disk(
-    world: World, logs: LogManager, version: int
+    fake_broker: FakeBroker, logs: LogManager, version: int
 ) -> None:
-    response = call(world, version=version)
+    response = call(fake_broker, version=version)
     size = logs.logs()[0].size_bytes
     assert size > 0
     assert sizes(response) == {("/a", "t", 0): size, ("/b", "t", 1): 0}
@@ -81,23 +77,25 @@ def test_every_log_with_its_size_and_every_disk(
             assert one.total_bytes == one.usable_bytes == -1
 
 
-def test_only_what_is_asked_for(world: World, logs: LogManager) -> None:
+def test_only_what_is_asked_for(fake_broker: FakeBroker, logs: LogManager) -> None:
     asked = [DescribableLogDirTopic("t", [1, 2]), DescribableLogDirTopic("u", [0])]
-    assert list(sizes(call(world, asked))) == [("/b", "t", 1)]
-    assert sizes(call(world, [])) == {}
+    assert list(sizes(call(fake_broker, asked))) == [("/b", "t", 1)]
+    assert sizes(call(fake_broker, [])) == {}
 
 
-def test_a_directory_that_failed_says_so(world: World, logs: LogManager) -> None:
+def test_a_directory_that_failed_says_so(fake_broker: FakeBroker, logs: LogManager) -> None:
     logs.directories[0].fail(OSError("gone"))
-    response = call(world)
+    response = call(fake_broker)
     assert [one.error_code for one in response.results] == [ErrorCode.KAFKA_STORAGE_ERROR, 0]
     assert list(sizes(response)) == [("/b", "t", 1)]
 
 
-def test_a_copy_that_is_being_made_is_told_with_its_lag(world: World, logs: LogManager) -> None:
+def test_a_copy_that_is_being_made_is_told_with_its_lag(
+    fake_broker: FakeBroker, logs: LogManager
+) -> None:
     log = logs.logs()[0]
     other = next(one for one in logs.directories if one is not log.directory)
     logs.moving.add(logs.moving.begin(log, other))
-    (result,) = (one for one in call(world).results if one.log_dir == other.path)
+    (result,) = (one for one in call(fake_broker).results if one.log_dir == other.path)
     copies = [p for topic in result.topics for p in topic.partitions if p.is_future_key]
     assert [(p.partition_index, p.partition_size, p.offset_lag) for p in copies] == [(0, 0, 1)]

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from broker.api.handlers import describe_producers
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -14,9 +14,7 @@ from ottla.protocol.messages.describe_producers_response import DescribeProducer
 from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from storage.producers import ProducerState
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 
 def state() -> ProducerState:
@@ -35,13 +33,13 @@ def state() -> ProducerState:
     return producers
 
 
-def test_what_the_leader_knows_and_where_it_leads_not(world: World) -> None:
-    first, second = world.add_topic("t", 2)
+def test_what_the_leader_knows_and_where_it_leads_not(fake_broker: FakeBroker) -> None:
+    first, second = fake_broker.add_topic("t", 2)
     first.usable_log = cast(Any, SimpleNamespace(producers=state()))
     second.error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-    context = world.context(ApiKey.DESCRIBE_PRODUCERS, 0)
+    context = fake_broker.context(ApiKey.DESCRIBE_PRODUCERS, 0)
     request = DescribeProducersRequest([TopicRequest("t", [0, 1])])
-    reply = describe_producers.handle(world.services, context, request)
+    reply = describe_producers.handle(fake_broker.services, context, request)
     reply = DescribeProducersResponse.decode(reply.encode(0), 0)
     found, refused = reply.topics[0].partitions
     assert [

@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -16,9 +15,7 @@ from ottla.protocol.messages.describe_quorum_request import (
     TopicData,
 )
 from ottla.protocol.messages.describe_quorum_response import DescribeQuorumResponse
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 FOUND = pb.DescribeQuorumResponse(
     leader_id=1,
@@ -34,15 +31,15 @@ FOUND = pb.DescribeQuorumResponse(
 )
 
 
-def call(world: World, version: int, *topics: TopicData) -> DescribeQuorumResponse:
+def call(fake_broker: FakeBroker, version: int, *topics: TopicData) -> DescribeQuorumResponse:
     async def describe(timeout_ms: int) -> pb.DescribeQuorumResponse:
         return FOUND
 
-    world.services.controller.voters = SimpleNamespace(describe=describe)  # type: ignore[assignment]
+    fake_broker.services.controller.voters = SimpleNamespace(describe=describe)  # type: ignore[assignment]
     reply = asyncio.run(
         describe_quorum.handle(
-            world.services,
-            world.context(ApiKey.DESCRIBE_QUORUM, version),
+            fake_broker.services,
+            fake_broker.context(ApiKey.DESCRIBE_QUORUM, version),
             DescribeQuorumRequest(list(topics)),
         )
     )
@@ -50,13 +47,13 @@ def call(world: World, version: int, *topics: TopicData) -> DescribeQuorumRespon
 
 
 @pytest.mark.parametrize("version", [0, 1, 2])
-def test_voters_and_observers(world: World, version: int) -> None:
-    response = call(world, version, TopicData("__cluster_metadata", [PartitionData(0)]))
+def test_voters_and_observers(fake_broker: FakeBroker, version: int) -> None:
+    response = call(fake_broker, version, TopicData("__cluster_metadata", [PartitionData(0)]))
     (found,) = response.topics[0].partitions
     assert (found.leader_id, found.leader_epoch, found.high_watermark) == (1, 4, 90)
     assert [one.log_end_offset for one in found.current_voters] == [95, 80, -1]
     assert [one.replica_id for one in found.observers] == [9]
-    now_ms = world.services.clock.timestamp_ms()
+    now_ms = fake_broker.services.clock.timestamp_ms()
     if version >= 1:
         assert [one.last_fetch_timestamp for one in found.current_voters] == [
             now_ms,
@@ -71,6 +68,6 @@ def test_voters_and_observers(world: World, version: int) -> None:
         assert [(one.name, one.host, one.port) for one in node.listeners] == [("RAFT", "h", 5)]
 
 
-def test_other_topics_have_no_quorum(world: World) -> None:
-    response = call(world, 2, TopicData("orders", [PartitionData(0)]))
+def test_other_topics_have_no_quorum(fake_broker: FakeBroker) -> None:
+    response = call(fake_broker, 2, TopicData("orders", [PartitionData(0)]))
     assert response.topics[0].partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -16,27 +16,27 @@ from ottla.protocol.messages.describe_topic_partitions_request import (
 from ottla.protocol.messages.describe_topic_partitions_response import (
     DescribeTopicPartitionsResponse,
 )
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 
-def add_topic(world: World, name: str, partitions: int, leader_id: int | None = 1) -> None:
-    world.add_topic(name, partitions, leader_id)
-    topic = world.state.topic_named(name)
+def add_topic(
+    fake_broker: FakeBroker, name: str, partitions: int, leader_id: int | None = 1
+) -> None:
+    fake_broker.add_topic(name, partitions, leader_id)
+    topic = fake_broker.state.topic_named(name)
     for partition in topic.partitions:
         cast(SimpleNamespace, partition).elr = (3,)
         cast(SimpleNamespace, partition).last_known_elr = ()
 
 
 def call(
-    world: World, *names: str, limit: int = 2_000, cursor: tuple[str, int] | None = None
+    fake_broker: FakeBroker, *names: str, limit: int = 2_000, cursor: tuple[str, int] | None = None
 ) -> DescribeTopicPartitionsResponse:
     request = DescribeTopicPartitionsRequest(
         [TopicRequest(name) for name in names], limit, None if cursor is None else Cursor(*cursor)
     )
-    context = world.context(ApiKey.DESCRIBE_TOPIC_PARTITIONS, 0)
-    reply = cast(Any, describe_topic_partitions.handle(world.services, context, request))
+    context = fake_broker.context(ApiKey.DESCRIBE_TOPIC_PARTITIONS, 0)
+    reply = cast(Any, describe_topic_partitions.handle(fake_broker.services, context, request))
     return DescribeTopicPartitionsResponse.decode(reply.encode(0), 0)
 
 
@@ -44,10 +44,10 @@ def told(response: DescribeTopicPartitionsResponse) -> list[tuple[str | None, li
     return [(t.name, [p.partition_index for p in t.partitions]) for t in response.topics]
 
 
-def test_all_topics_by_name_with_their_eligible_leaders(world: World) -> None:
-    add_topic(world, "b", 2)
-    add_topic(world, "a", 1, leader_id=None)
-    response = call(world)
+def test_all_topics_by_name_with_their_eligible_leaders(fake_broker: FakeBroker) -> None:
+    add_topic(fake_broker, "b", 2)
+    add_topic(fake_broker, "a", 1, leader_id=None)
+    response = call(fake_broker)
     assert told(response) == [("a", [0]), ("b", [0, 1])]
     assert response.next_cursor is None
     (leaderless,), (first, _) = (topic.partitions for topic in response.topics)
@@ -56,10 +56,10 @@ def test_all_topics_by_name_with_their_eligible_leaders(world: World) -> None:
     assert (first.eligible_leader_replicas, first.last_known_elr) == ([3], [])
 
 
-def test_named_topics_once_each_and_what_is_wrong_with_them(world: World) -> None:
-    add_topic(world, "a", 1)
-    add_topic(world, "b", 1)
-    response = call(world, "c", "a/b", "a", "a")
+def test_named_topics_once_each_and_what_is_wrong_with_them(fake_broker: FakeBroker) -> None:
+    add_topic(fake_broker, "a", 1)
+    add_topic(fake_broker, "b", 1)
+    response = call(fake_broker, "c", "a/b", "a", "a")
     assert [(t.name, t.error_code) for t in response.topics] == [
         ("a", 0),
         ("a/b", ErrorCode.INVALID_TOPIC_EXCEPTION),
@@ -68,13 +68,13 @@ def test_named_topics_once_each_and_what_is_wrong_with_them(world: World) -> Non
 
 
 @pytest.mark.parametrize("limit", [1, 2, 3, 4, 5, 6])
-def test_pages_make_up_the_whole(world: World, limit: int) -> None:
-    add_topic(world, "a", 3)
-    add_topic(world, "b", 2)
+def test_pages_make_up_the_whole(fake_broker: FakeBroker, limit: int) -> None:
+    add_topic(fake_broker, "a", 3)
+    add_topic(fake_broker, "b", 2)
     found: list[tuple[str | None, int]] = []
     cursor: tuple[str, int] | None = None
     for _ in range(6):
-        response = call(world, limit=limit, cursor=cursor)
+        response = call(fake_broker, limit=limit, cursor=cursor)
         page = [(name, index) for name, indexes in told(response) for index in indexes]
         assert 1 <= len(page) <= limit
         found += page
@@ -84,16 +84,16 @@ def test_pages_make_up_the_whole(world: World, limit: int) -> None:
     assert found == [("a", 0), ("a", 1), ("a", 2), ("b", 0), ("b", 1)]
 
 
-def test_a_limit_below_one_is_one(world: World) -> None:
-    add_topic(world, "a", 3)
-    assert told(call(world, limit=0)) == [("a", [0])]
+def test_a_limit_below_one_is_one(fake_broker: FakeBroker) -> None:
+    add_topic(fake_broker, "a", 3)
+    assert told(call(fake_broker, limit=0)) == [("a", [0])]
 
 
 @pytest.mark.parametrize("cursor", [("a", -1), ("b", 0)])
-def test_a_cursor_that_leads_nowhere(world: World, cursor: tuple[str, int]) -> None:
-    add_topic(world, "a", 3)
+def test_a_cursor_that_leads_nowhere(fake_broker: FakeBroker, cursor: tuple[str, int]) -> None:
+    add_topic(fake_broker, "a", 3)
     with pytest.raises(ProtocolError) as raised:
-        call(world, "a", cursor=cursor)
+        call(fake_broker, "a", cursor=cursor)
     assert raised.value.code == ErrorCode.INVALID_REQUEST
 
 

@@ -4,7 +4,7 @@ import asyncio
 import gc
 from collections.abc import Awaitable, Coroutine
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -22,10 +22,8 @@ from ottla.protocol.messages.fetch_request import (
 )
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from storage.transaction_index import AbortedTransaction
+from tests.support.fake_broker import FakeBroker, FakePartition, FakeSlice
 from tests.support.page_cache import cold_at_first
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import FakePartition, FakeSlice, World
 
 LIMIT = 1_000_000
 
@@ -48,8 +46,8 @@ def request(
     return FetchRequest(topics=topics, **fields)
 
 
-def call(world: World, asked: FetchRequest, version: int = 12) -> Any:
-    return fetch.handle(world.services, world.context(ApiKey.FETCH, version), asked)
+def call(fake_broker: FakeBroker, asked: FetchRequest, version: int = 12) -> Any:
+    return fetch.handle(fake_broker.services, fake_broker.context(ApiKey.FETCH, version), asked)
 
 
 def records(data: PartitionData) -> bytes:
@@ -66,8 +64,8 @@ def codes(response: FetchResponse) -> list[int]:
     return [p.error_code for t in response.responses for p in t.partitions]
 
 
-def filled(world: World, partitions: int = 1, size: int = 100) -> list[FakePartition]:
-    made = world.add_topic("t", partitions)
+def filled(fake_broker: FakeBroker, partitions: int = 1, size: int = 100) -> list[FakePartition]:
+    made = fake_broker.add_topic("t", partitions)
     for partition in made:
         partition.batches = [bytes([65 + number]) * size for number in range(5)]
         partition.commit(3)
@@ -107,9 +105,9 @@ def run(test: Coroutine[Any, Any, None]) -> None:
 
 
 @pytest.mark.parametrize("version", [4, 11, 12, 13, 18])
-def test_records_below_the_high_watermark_are_sent(world: World, version: int) -> None:
-    filled(world)
-    response = call(world, request(1), version)
+def test_records_below_the_high_watermark_are_sent(fake_broker: FakeBroker, version: int) -> None:
+    filled(fake_broker)
+    response = call(fake_broker, request(1), version)
     assert read(response) == {0: b"B" * 100 + b"C" * 100}
     (topic,) = response.responses
     assert (topic.topic, topic.topic_id) == (
@@ -120,17 +118,19 @@ def test_records_below_the_high_watermark_are_sent(world: World, version: int) -
     response.encode_parts(version)
 
 
-def test_read_committed_stops_at_the_last_stable_offset(world: World) -> None:
-    (partition,) = filled(world)
+def test_read_committed_stops_at_the_last_stable_offset(fake_broker: FakeBroker) -> None:
+    (partition,) = filled(fake_broker)
     partition.last_stable_offset = 2
-    response = call(world, request(0, isolation_level=1))
+    response = call(fake_broker, request(0, isolation_level=1))
     assert read(response) == {0: b"A" * 100 + b"B" * 100}
     assert response.responses[0].partitions[0].aborted_transactions == []
-    assert call(world, request(0)).responses[0].partitions[0].aborted_transactions is None
+    assert call(fake_broker, request(0)).responses[0].partitions[0].aborted_transactions is None
 
 
-def test_read_committed_names_the_aborted_transactions_of_what_it_sends(world: World) -> None:
-    (partition,) = filled(world)
+def test_read_committed_names_the_aborted_transactions_of_what_it_sends(
+    fake_broker: FakeBroker,
+) -> None:
+    (partition,) = filled(fake_broker)
     partition.aborted = [
         AbortedTransaction(7, 0, 0, 1),
         AbortedTransaction(8, 1, 2, 3),
@@ -138,7 +138,9 @@ def test_read_committed_names_the_aborted_transactions_of_what_it_sends(world: W
     ]
 
     def named(bytes_max: int, isolation_level: int = 1) -> list[tuple[int, int]] | None:
-        response = call(world, request(1, bytes_max=bytes_max, isolation_level=isolation_level))
+        response = call(
+            fake_broker, request(1, bytes_max=bytes_max, isolation_level=isolation_level)
+        )
         aborted = response.responses[0].partitions[0].aborted_transactions
         return None if aborted is None else [(a.producer_id, a.first_offset) for a in aborted]
 
@@ -150,54 +152,62 @@ def test_read_committed_names_the_aborted_transactions_of_what_it_sends(world: W
 @pytest.mark.parametrize(
     ("offset", "code"), [(2, 1), (3, 0), (10, 0), (13, 0), (14, 0), (15, 0), (16, 1), (-1, 1)]
 )
-def test_only_offsets_beyond_the_log_are_out_of_range(world: World, offset: int, code: int) -> None:
-    (partition,) = world.add_topic("t")
+def test_only_offsets_beyond_the_log_are_out_of_range(
+    fake_broker: FakeBroker, offset: int, code: int
+) -> None:
+    (partition,) = fake_broker.add_topic("t")
     partition.log_start_offset = 3
     partition.batches = [b"x"] * 12  # log end 15
     partition.commit(13)
-    assert codes(call(world, request(offset))) == [code]
+    assert codes(call(fake_broker, request(offset))) == [code]
 
 
-def test_the_first_batch_comes_whole_above_all_limits_and_later_ones_do_not(world: World) -> None:
-    filled(world, 3)
-    response = call(world, request(3, 0, 0, max_bytes=10, bytes_max=20))
+def test_the_first_batch_comes_whole_above_all_limits_and_later_ones_do_not(
+    fake_broker: FakeBroker,
+) -> None:
+    filled(fake_broker, 3)
+    response = call(fake_broker, request(3, 0, 0, max_bytes=10, bytes_max=20))
     assert read(response) == {0: b"", 1: b"A" * 100, 2: b""}
 
 
-def test_limits_of_the_request_the_partition_and_the_broker(world: World) -> None:
-    filled(world, 3)
-    assert [len(data) for data in read(call(world, request(0, 0, bytes_max=250))).values()] == [
+def test_limits_of_the_request_the_partition_and_the_broker(fake_broker: FakeBroker) -> None:
+    filled(fake_broker, 3)
+    assert [
+        len(data) for data in read(call(fake_broker, request(0, 0, bytes_max=250))).values()
+    ] == [
         200,
         200,
     ]
     asked = request(0, 0, 0, max_bytes=450)
-    assert [len(data) for data in read(call(world, asked)).values()] == [300, 100, 0]
-    world.settings.bytes_max = 250
-    assert [len(data) for data in read(call(world, request(0, 0))).values()] == [200, 0]
+    assert [len(data) for data in read(call(fake_broker, asked)).values()] == [300, 100, 0]
+    fake_broker.settings.bytes_max = 250
+    assert [len(data) for data in read(call(fake_broker, request(0, 0))).values()] == [200, 0]
 
 
-def test_errors_are_per_partition(world: World) -> None:
-    first, _ = filled(world, 2)
+def test_errors_are_per_partition(fake_broker: FakeBroker) -> None:
+    first, _ = filled(fake_broker, 2)
     first.error = ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR)
-    response = call(world, request(0, 0, 0, max_wait_ms=60_000, min_bytes=LIMIT))
+    response = call(fake_broker, request(0, 0, 0, max_wait_ms=60_000, min_bytes=LIMIT))
     assert codes(response) == [56, 0, 3]
     assert response.responses[0].partitions[0].high_watermark == -1
     assert records(response.responses[0].partitions[0]) == b""
     asked = request(0, topic="other")
-    assert codes(call(world, asked, 13)) == [ErrorCode.UNKNOWN_TOPIC_ID]
+    assert codes(call(fake_broker, asked, 13)) == [ErrorCode.UNKNOWN_TOPIC_ID]
 
 
 @pytest.mark.parametrize(("epoch", "code"), [(-1, 0), (5, 0), (4, 74), (6, 75)])
-def test_the_clients_leader_epoch_is_checked(world: World, epoch: int, code: int) -> None:
-    filled(world)
-    assert codes(call(world, request(0, epoch=epoch))) == [code]
+def test_the_clients_leader_epoch_is_checked(
+    fake_broker: FakeBroker, epoch: int, code: int
+) -> None:
+    filled(fake_broker)
+    assert codes(call(fake_broker, request(0, epoch=epoch))) == [code]
 
 
 @pytest.mark.parametrize("version", [11, 12, 15, 16, 18])
-def test_a_broker_that_does_not_lead_names_who_does(world: World, version: int) -> None:
-    (partition,) = world.add_topic("t", leader_id=2)
+def test_a_broker_that_does_not_lead_names_who_does(fake_broker: FakeBroker, version: int) -> None:
+    (partition,) = fake_broker.add_topic("t", leader_id=2)
     partition.error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-    response = FetchResponse.decode(call(world, request(0), version).encode(version), version)
+    response = FetchResponse.decode(call(fake_broker, request(0), version).encode(version), version)
     (data,) = response.responses[0].partitions
     assert data.error_code == 6
     if version >= 12:
@@ -207,14 +217,14 @@ def test_a_broker_that_does_not_lead_names_who_does(world: World, version: int) 
     assert nodes == ([(2, "host2", 9002, "rack2")] if version >= 16 else [])
 
 
-def test_a_fetch_without_partitions_gets_its_response_at_once(world: World) -> None:
-    assert call(world, request(max_wait_ms=60_000)).responses == []
+def test_a_fetch_without_partitions_gets_its_response_at_once(fake_broker: FakeBroker) -> None:
+    assert call(fake_broker, request(max_wait_ms=60_000)).responses == []
 
 
-def test_a_poll_ends_with_the_first_records(world: World) -> None:
+def test_a_poll_ends_with_the_first_records(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        (partition,) = filled(world)
-        reply = call(world, request(3, max_wait_ms=60_000))
+        (partition,) = filled(fake_broker)
+        reply = call(fake_broker, request(3, max_wait_ms=60_000))
         assert len(partition.waiters) == 1
         partition.wake()  # nothing new, for instance only the leader epoch was confirmed
         await asyncio.sleep(0)
@@ -228,10 +238,10 @@ def test_a_poll_ends_with_the_first_records(world: World) -> None:
     run(test())
 
 
-def test_a_poll_ends_with_its_time_and_says_the_high_watermark(world: World) -> None:
+def test_a_poll_ends_with_its_time_and_says_the_high_watermark(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        (partition,) = filled(world)
-        response = await call(world, request(3, max_wait_ms=1))
+        (partition,) = filled(fake_broker)
+        response = await call(fake_broker, request(3, max_wait_ms=1))
         assert read(response) == {0: b""}
         assert response.responses[0].partitions[0].high_watermark == 3
         await asyncio.sleep(0)
@@ -240,10 +250,10 @@ def test_a_poll_ends_with_its_time_and_says_the_high_watermark(world: World) -> 
     run(test())
 
 
-def test_a_poll_ends_when_leadership_goes(world: World) -> None:
+def test_a_poll_ends_when_leadership_goes(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        _, second = filled(world, 2)
-        reply = call(world, request(3, 3, max_wait_ms=60_000, min_bytes=1_000))
+        _, second = filled(fake_broker, 2)
+        reply = call(fake_broker, request(3, 3, max_wait_ms=60_000, min_bytes=1_000))
         second.error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         second.wake()
         assert codes(await reply) == [0, 6]
@@ -251,11 +261,11 @@ def test_a_poll_ends_when_leadership_goes(world: World) -> None:
     run(test())
 
 
-def test_a_poll_ends_when_its_topic_was_deleted(world: World) -> None:
+def test_a_poll_ends_when_its_topic_was_deleted(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        first, _ = filled(world, 2)
-        reply = call(world, request(3, 3, max_wait_ms=60_000, min_bytes=1_000))
-        del world.partitions["t", 0]
+        first, _ = filled(fake_broker, 2)
+        reply = call(fake_broker, request(3, 3, max_wait_ms=60_000, min_bytes=1_000))
+        del fake_broker.partitions["t", 0]
         first.wake()
         assert codes(await reply) == [3, 0]
 
@@ -263,11 +273,11 @@ def test_a_poll_ends_when_its_topic_was_deleted(world: World) -> None:
 
 
 def test_a_poll_waits_for_min_bytes_of_all_partitions_and_reads_only_what_changed(
-    world: World,
+    fake_broker: FakeBroker,
 ) -> None:
     async def test() -> None:
-        first, second, third = filled(world, 3)
-        reply = call(world, request(2, 3, 3, max_wait_ms=60_000, min_bytes=250))
+        first, second, third = filled(fake_broker, 3)
+        reply = call(fake_broker, request(2, 3, 3, max_wait_ms=60_000, min_bytes=250))
         assert (first.reads, second.reads, third.reads) == (1, 1, 1)
         second.commit(4)
         second.wake()
@@ -282,10 +292,10 @@ def test_a_poll_waits_for_min_bytes_of_all_partitions_and_reads_only_what_change
 
 
 def test_min_bytes_above_the_limit_of_the_response_does_not_wait_for_the_impossible(
-    world: World,
+    fake_broker: FakeBroker,
 ) -> None:
-    filled(world)
-    response = call(world, request(0, max_wait_ms=60_000, min_bytes=LIMIT, max_bytes=200))
+    filled(fake_broker)
+    response = call(fake_broker, request(0, max_wait_ms=60_000, min_bytes=LIMIT, max_bytes=200))
     assert read(response) == {0: b"A" * 100 + b"B" * 100}
 
 
@@ -302,11 +312,11 @@ def test_min_bytes_above_the_limit_of_the_response_does_not_wait_for_the_impossi
     ],
 )
 def test_a_backlog_counts_for_min_bytes_up_to_the_limits_of_the_request(
-    world: World, offsets: tuple[int, ...], fields: dict[str, Any], waits: bool
+    fake_broker: FakeBroker, offsets: tuple[int, ...], fields: dict[str, Any], waits: bool
 ) -> None:
     async def test() -> None:
-        filled(world, 3)
-        reply = call(world, request(*offsets, max_wait_ms=60_000, **fields))
+        filled(fake_broker, 3)
+        reply = call(fake_broker, request(*offsets, max_wait_ms=60_000, **fields))
         assert await is_waiting(reply) is waits
 
     run(test())
@@ -314,32 +324,34 @@ def test_a_backlog_counts_for_min_bytes_up_to_the_limits_of_the_request(
 
 @pytest.mark.parametrize(("isolation_level", "waits"), [(0, False), (1, True)])
 def test_an_open_transaction_is_no_backlog_for_a_reader_of_committed_records(
-    world: World, isolation_level: int, waits: bool
+    fake_broker: FakeBroker, isolation_level: int, waits: bool
 ) -> None:
     async def test() -> None:
-        (partition,) = filled(world)
+        (partition,) = filled(fake_broker)
         partition.last_stable_offset = 1
         asked = request(0, max_wait_ms=60_000, min_bytes=150, max_bytes=150)
         asked.isolation_level = isolation_level
-        assert await is_waiting(call(world, asked)) is waits
+        assert await is_waiting(call(fake_broker, asked)) is waits
 
     run(test())
 
 
-def test_a_backlog_in_an_older_segment_ends_the_wait(world: World) -> None:
-    first, _ = filled(world, 2)
+def test_a_backlog_in_an_older_segment_ends_the_wait(fake_broker: FakeBroker) -> None:
+    first, _ = filled(fake_broker, 2)
     first.usable_log.segments.append(SimpleNamespace(base_offset=1))
-    response = call(world, request(0, 3, max_wait_ms=60_000, min_bytes=999, bytes_max=150))
+    response = call(fake_broker, request(0, 3, max_wait_ms=60_000, min_bytes=999, bytes_max=150))
     assert read(response) == {0: b"A" * 100, 1: b""}
 
 
 @pytest.mark.parametrize(("min_bytes", "filled_up"), [(150, 1), (999, 2)])
 def test_a_backlog_that_arises_during_the_wait_ends_it(
-    world: World, min_bytes: int, filled_up: int
+    fake_broker: FakeBroker, min_bytes: int, filled_up: int
 ) -> None:
     async def test() -> None:
-        partitions = filled(world, 2)
-        reply = call(world, request(3, 3, max_wait_ms=60_000, min_bytes=min_bytes, bytes_max=150))
+        partitions = filled(fake_broker, 2)
+        reply = call(
+            fake_broker, request(3, 3, max_wait_ms=60_000, min_bytes=min_bytes, bytes_max=150)
+        )
         for partition in partitions[:filled_up]:
             assert not reply.done()
             partition.commit(5)
@@ -350,10 +362,10 @@ def test_a_backlog_that_arises_during_the_wait_ends_it(
     run(test())
 
 
-def test_a_lost_connection_leaves_no_waiter(world: World) -> None:
+def test_a_lost_connection_leaves_no_waiter(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        (partition,) = filled(world)
-        reply = call(world, request(3, max_wait_ms=60_000))
+        (partition,) = filled(fake_broker)
+        reply = call(fake_broker, request(3, max_wait_ms=60_000))
         partition.wake()
         reply.cancel()
         for _ in range(3):
@@ -363,42 +375,42 @@ def test_a_lost_connection_leaves_no_waiter(world: World) -> None:
     run(test())
 
 
-def test_a_session_names_only_what_is_new_and_serves_all_in_turn(world: World) -> None:
-    first, second = filled(world, 2)
-    response = call(world, request(3, 3, session_epoch=0))
+def test_a_session_names_only_what_is_new_and_serves_all_in_turn(fake_broker: FakeBroker) -> None:
+    first, second = filled(fake_broker, 2)
+    response = call(fake_broker, request(3, 3, session_epoch=0))
     session_id = response.session_id
     assert session_id > 0
     assert len(read(response)) == 2
     second.commit(4)
-    response = call(world, request(session_id=session_id, session_epoch=1))
+    response = call(fake_broker, request(session_id=session_id, session_epoch=1))
     assert read(response) == {1: b"D" * 100}
     first.commit(5)
     second.commit(5)
-    response = call(world, request(session_id=session_id, session_epoch=2, max_bytes=10))
+    response = call(fake_broker, request(session_id=session_id, session_epoch=2, max_bytes=10))
     assert read(response) == {0: b"D" * 100, 1: b""}
-    response = call(world, request(session_id=session_id, session_epoch=3, max_bytes=10))
+    response = call(fake_broker, request(session_id=session_id, session_epoch=3, max_bytes=10))
     assert read(response) == {1: b"D" * 100}
     forgotten = [ForgottenTopic("t", partitions=[0, 1])]
     response = call(
-        world,
+        fake_broker,
         request(session_id=session_id, session_epoch=4, forgotten_topics_data=forgotten),
     )
     assert (response.session_id, read(response)) == (0, {})
 
 
-def test_a_session_by_topic_id(world: World) -> None:
-    filled(world)
-    response = call(world, request(3, session_epoch=0), 13)
+def test_a_session_by_topic_id(fake_broker: FakeBroker) -> None:
+    filled(fake_broker)
+    response = call(fake_broker, request(3, session_epoch=0), 13)
     asked = request(session_id=response.session_id, session_epoch=1)
-    assert call(world, asked, 12).error_code == ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR
-    assert call(world, asked, 13).error_code == 0
+    assert call(fake_broker, asked, 12).error_code == ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR
+    assert call(fake_broker, asked, 13).error_code == 0
 
 
 @pytest.mark.parametrize(("session_id", "epoch", "code"), [(9, 1, 70), (0, 5, 70), (0, -5, 70)])
 def test_an_unknown_session_is_refused(
-    world: World, session_id: int, epoch: int, code: int
+    fake_broker: FakeBroker, session_id: int, epoch: int, code: int
 ) -> None:
-    response = call(world, request(session_id=session_id, session_epoch=epoch))
+    response = call(fake_broker, request(session_id=session_id, session_epoch=epoch))
     assert (response.error_code, response.session_id) == (code, 0)
 
 
@@ -409,121 +421,125 @@ def test_a_failure_as_a_whole() -> None:
         fetch.fail(request(0), version, ErrorCode.UNKNOWN_SERVER_ERROR, None).encode(version)
 
 
-def limited(world: World, rate: float) -> None:
+def limited(fake_broker: FakeBroker, rate: float) -> None:
     """Every client may fetch so many bytes a second, ten seconds' worth at once."""
     cache = MetadataCache()
-    world.services.quotas = ClientQuotas(cache, world.clock)
+    fake_broker.services.quotas = ClientQuotas(cache, fake_broker.clock)
     entity = (("client-id", None),)
     cache.apply([QuotasChanged(entity, {"consumer_byte_rate": rate})], 1, 1)
 
 
-def test_a_fetch_over_the_quota_gets_nothing_but_the_time_to_pause(world: World) -> None:
-    filled(world)
-    limited(world, 30)
-    first = call(world, request(0))
+def test_a_fetch_over_the_quota_gets_nothing_but_the_time_to_pause(fake_broker: FakeBroker) -> None:
+    filled(fake_broker)
+    limited(fake_broker, 30)
+    first = call(fake_broker, request(0))
     assert (read(first), first.throttle_time_ms) == ({0: b"A" * 100 + b"B" * 100 + b"C" * 100}, 0)
-    second = call(world, request(0))
+    second = call(fake_broker, request(0))
     assert (second.responses, second.throttle_time_ms, second.error_code) == ([], 10_000, 0)
-    world.clock.advance(11_000)
-    assert read(call(world, request(0)))[0]
+    fake_broker.clock.advance(11_000)
+    assert read(call(fake_broker, request(0)))[0]
 
 
-def test_a_fetch_asks_for_no_more_than_ever_is_within_the_quota(world: World) -> None:
-    filled(world)
-    limited(world, 20)
-    assert read(call(world, request(0))) == {0: b"A" * 100 + b"B" * 100}
+def test_a_fetch_asks_for_no_more_than_ever_is_within_the_quota(fake_broker: FakeBroker) -> None:
+    filled(fake_broker)
+    limited(fake_broker, 20)
+    assert read(call(fake_broker, request(0))) == {0: b"A" * 100 + b"B" * 100}
 
 
 def test_a_session_does_not_begin_with_a_throttled_response_but_goes_on_with_it(
-    world: World,
+    fake_broker: FakeBroker,
 ) -> None:
-    filled(world)
-    limited(world, 30)
-    first = call(world, request(0, session_epoch=0))
+    filled(fake_broker)
+    limited(fake_broker, 30)
+    first = call(fake_broker, request(0, session_epoch=0))
     assert first.session_id != 0
-    throttled = call(world, request(0, session_id=first.session_id, session_epoch=1))
+    throttled = call(fake_broker, request(0, session_id=first.session_id, session_epoch=1))
     assert (throttled.session_id, throttled.throttle_time_ms) == (first.session_id, 10_000)
-    world.clock.advance(11_000)
-    third = call(world, request(session_id=first.session_id, session_epoch=2))
+    fake_broker.clock.advance(11_000)
+    third = call(fake_broker, request(session_id=first.session_id, session_epoch=2))
     assert read(third)[0] == b"A" * 100 + b"B" * 100 + b"C" * 100
-    sessions = len(world.services.fetch_sessions)
-    other = call(world, request(0, session_epoch=0))
+    sessions = len(fake_broker.services.fetch_sessions)
+    other = call(fake_broker, request(0, session_epoch=0))
     assert (other.session_id, other.throttle_time_ms) == (0, 10_000)
-    assert len(world.services.fetch_sessions) == sessions
+    assert len(fake_broker.services.fetch_sessions) == sessions
 
 
-def racks(world: World, *readable: tuple[int, int, int]) -> FakePartition:
+def racks(fake_broker: FakeBroker, *readable: tuple[int, int, int]) -> FakePartition:
     """The broker tells consumers of near replicas; brokers have the racks rack1, rack2, rack3."""
-    world.settings.replica_selector_class = "set"
-    (partition,) = filled(world)
+    fake_broker.settings.replica_selector_class = "set"
+    (partition,) = filled(fake_broker)
     partition.readable = list(readable)
     return partition
 
 
-def test_a_consumer_is_sent_to_the_replica_in_its_rack(world: World) -> None:
-    racks(world, (1, 0, 5), (2, 0, 5))
-    reply = call(world, request(0, rack_id="rack2", max_wait_ms=60_000))
+def test_a_consumer_is_sent_to_the_replica_in_its_rack(fake_broker: FakeBroker) -> None:
+    racks(fake_broker, (1, 0, 5), (2, 0, 5))
+    reply = call(fake_broker, request(0, rack_id="rack2", max_wait_ms=60_000))
     (data,) = reply.responses[0].partitions
     assert (data.preferred_read_replica, data.error_code, records(data)) == (2, 0, b"")
     assert data.high_watermark == 3
 
 
 @pytest.mark.parametrize("rack", ["", "rack1", "rack3", "elsewhere"])
-def test_a_consumer_without_a_replica_near_reads_from_the_leader(world: World, rack: str) -> None:
-    partition = racks(world, (1, 0, 5), (2, 0, 5))
-    reply = call(world, request(0, rack_id=rack))
+def test_a_consumer_without_a_replica_near_reads_from_the_leader(
+    fake_broker: FakeBroker, rack: str
+) -> None:
+    partition = racks(fake_broker, (1, 0, 5), (2, 0, 5))
+    reply = call(fake_broker, request(0, rack_id=rack))
     (data,) = reply.responses[0].partitions
     assert data.preferred_read_replica == -1
     assert records(data)
     assert partition.may_follow == [True, True]
 
 
-def test_a_consumer_older_than_kip_392_reads_from_leaders_alone(world: World) -> None:
-    partition = racks(world, (1, 0, 5), (2, 0, 5))
-    assert records(call(world, request(0, rack_id="rack2"), 10).responses[0].partitions[0])
+def test_a_consumer_older_than_kip_392_reads_from_leaders_alone(fake_broker: FakeBroker) -> None:
+    partition = racks(fake_broker, (1, 0, 5), (2, 0, 5))
+    assert records(call(fake_broker, request(0, rack_id="rack2"), 10).responses[0].partitions[0])
     assert partition.may_follow == [False, False]
 
 
-def test_without_the_setting_followers_serve_but_none_is_preferred(world: World) -> None:
-    partition = racks(world, (1, 0, 5), (2, 0, 5))
-    world.settings.replica_selector_class = None
-    (data,) = call(world, request(0, rack_id="rack2")).responses[0].partitions
+def test_without_the_setting_followers_serve_but_none_is_preferred(fake_broker: FakeBroker) -> None:
+    partition = racks(fake_broker, (1, 0, 5), (2, 0, 5))
+    fake_broker.settings.replica_selector_class = None
+    (data,) = call(fake_broker, request(0, rack_id="rack2")).responses[0].partitions
     assert data.preferred_read_replica == -1
     assert records(data)
     assert partition.may_follow == [True, True]
 
 
-def test_a_session_names_the_replica_each_time(world: World) -> None:
-    racks(world, (1, 0, 5), (2, 0, 5))
-    first = call(world, request(0, rack_id="rack2", session_epoch=0))
-    again = call(world, request(rack_id="rack2", session_id=first.session_id, session_epoch=1))
+def test_a_session_names_the_replica_each_time(fake_broker: FakeBroker) -> None:
+    racks(fake_broker, (1, 0, 5), (2, 0, 5))
+    first = call(fake_broker, request(0, rack_id="rack2", session_epoch=0))
+    again = call(
+        fake_broker, request(rack_id="rack2", session_id=first.session_id, session_epoch=1)
+    )
     assert again.responses[0].partitions[0].preferred_read_replica == 2
 
 
-def test_a_fenced_replica_is_not_named(world: World) -> None:
-    racks(world, (1, 0, 5), (2, 0, 5))
-    world.state.brokers[2].fenced = True
-    reply = call(world, request(0, rack_id="rack2"))
+def test_a_fenced_replica_is_not_named(fake_broker: FakeBroker) -> None:
+    racks(fake_broker, (1, 0, 5), (2, 0, 5))
+    fake_broker.state.brokers[2].fenced = True
+    reply = call(fake_broker, request(0, rack_id="rack2"))
     assert reply.responses[0].partitions[0].preferred_read_replica == -1
 
 
-def test_a_fetch_from_disk_returns_the_same_records_later(world: World) -> None:
+def test_a_fetch_from_disk_returns_the_same_records_later(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        partitions = filled(world, 40)
+        partitions = filled(fake_broker, 40)
         asked = request(*[0] * len(partitions), max_bytes=1_000)
-        reply = call(world, asked)  # it pauses on a busy machine
+        reply = call(fake_broker, asked)  # it pauses on a busy machine
         expected = read(await reply if isinstance(reply, Awaitable) else reply)
         for partition in partitions:
             partition.read = cold_at_first(partition.read)
-        assert read(await call(world, asked)) == expected
+        assert read(await call(fake_broker, asked)) == expected
 
     run(test())
 
 
-def test_a_poll_that_wakes_does_not_wait_for_the_disk_on_the_loop(world: World) -> None:
+def test_a_poll_that_wakes_does_not_wait_for_the_disk_on_the_loop(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        (partition,) = world.add_topic("t")
-        reply = call(world, request(0, min_bytes=1, max_wait_ms=60_000))
+        (partition,) = fake_broker.add_topic("t")
+        reply = call(fake_broker, request(0, min_bytes=1, max_wait_ms=60_000))
         partition.read = cold_at_first(partition.read)
         partition.batches.append(b"new")
         partition.commit(1)
@@ -533,11 +549,11 @@ def test_a_poll_that_wakes_does_not_wait_for_the_disk_on_the_loop(world: World) 
     run(test())
 
 
-def test_a_lost_connection_ends_the_poll_of_a_fetch_from_disk(world: World) -> None:
+def test_a_lost_connection_ends_the_poll_of_a_fetch_from_disk(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        (partition,) = filled(world)
+        (partition,) = filled(fake_broker)
         partition.read = cold_at_first(partition.read, misses=1)
-        reply = call(world, request(0, min_bytes=LIMIT, max_wait_ms=60_000))
+        reply = call(fake_broker, request(0, min_bytes=LIMIT, max_wait_ms=60_000))
         assert type(reply) is asyncio.Future, "a connection does not cancel tasks"
         await asyncio.sleep(0)
         assert partition.waiters

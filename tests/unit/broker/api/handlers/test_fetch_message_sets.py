@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 from crc32c import crc32c
@@ -21,18 +21,16 @@ from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from ottla.record.control import ControlRecordType, control_record_key, end_transaction_value
 from storage.config import LogConfig, TimestampType
+from tests.support.fake_broker import FakeBroker
 from tests.unit.broker.replication.replication_support import Host
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
 
 TIME_MS = 1_700_000_000_000
 
 
 @pytest.fixture
-def partition(world: World) -> Partition:
+def partition(fake_broker: FakeBroker) -> Partition:
     partition = Host().partition(replicas=(1,))
-    world.partitions["t", 0] = cast(Any, partition)
+    fake_broker.partitions["t", 0] = cast(Any, partition)
     return partition
 
 
@@ -52,7 +50,9 @@ def end_transaction(partition: Partition) -> None:
     partition.append(memoryview(marker), acks=1, internal=True)
 
 
-def fetched(world: World, offset: int, version: int, *, wait: bool = False) -> tuple[int, bytes]:
+def fetched(
+    fake_broker: FakeBroker, offset: int, version: int, *, wait: bool = False
+) -> tuple[int, bytes]:
     """(error code, records)."""
     asked = FetchPartition(partition=0, fetch_offset=offset, partition_max_bytes=1 << 20)
     request = FetchRequest(
@@ -60,7 +60,9 @@ def fetched(world: World, offset: int, version: int, *, wait: bool = False) -> t
     )
 
     async def responded() -> FetchResponse:
-        reply = fetch.handle(world.services, world.context(ApiKey.FETCH, version), request)
+        reply = fetch.handle(
+            fake_broker.services, fake_broker.context(ApiKey.FETCH, version), request
+        )
         return cast(FetchResponse, await reply if isinstance(reply, asyncio.Future) else reply)
 
     encoded = b"".join(cast("list[bytes]", asyncio.run(responded()).encode_parts(version)))
@@ -85,52 +87,58 @@ def read(data: bytes, magic: int) -> list[tuple[int, bytes | None]]:
 @pytest.mark.parametrize(("version", "magic"), [(0, 0), (1, 0), (2, 1), (3, 1)])
 @pytest.mark.parametrize("compression", [Compression.NONE, Compression.ZSTD])
 def test_old_clients_get_messages_that_they_can_read(
-    world: World, partition: Partition, version: int, magic: int, compression: Compression
+    fake_broker: FakeBroker,
+    partition: Partition,
+    version: int,
+    magic: int,
+    compression: Compression,
 ) -> None:
     write(partition, b"a", None, b"c", compression=compression)
     write(partition, b"d")
-    code, data = fetched(world, 1, version)
+    code, data = fetched(fake_broker, 1, version)
     assert code == 0
     assert read(data, magic) == [(1, None), (2, b"c"), (3, b"d")]
 
 
 def test_the_time_is_the_brokers_where_the_topic_says_so(
-    world: World, partition: Partition
+    fake_broker: FakeBroker, partition: Partition
 ) -> None:
     partition.usable_log.config = LogConfig(timestamp_type=TimestampType.LOG_APPEND_TIME)
     cast(ManualClock, partition.host.clock).advance(5)
     write(partition, b"a")
-    batch = MemoryRecords(fetched(world, 0, 3)[1]).next_batch()
+    batch = MemoryRecords(fetched(fake_broker, 0, 3)[1]).next_batch()
     (record,) = batch
     assert (record.timestamp, record.timestamp_type) == (partition.host.clock.timestamp_ms(), 1)
 
 
 def test_markers_are_passed_over_and_never_hold_a_client_back(
-    world: World, partition: Partition, monkeypatch: pytest.MonkeyPatch
+    fake_broker: FakeBroker, partition: Partition, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(message_sets, "BYTES_MAX", 1)
     monkeypatch.setattr(fetch, "BYTES_MAX", 1)
     write(partition, b"a", producer_id=7, producer_epoch=0, base_sequence=0, transactional=True)
     end_transaction(partition)
-    assert fetched(world, 1, 3, wait=True) == (0, b"")
+    assert fetched(fake_broker, 1, 3, wait=True) == (0, b"")
     write(partition, b"c")
-    assert read(fetched(world, 1, 3)[1], 1) == [(2, b"c")]
+    assert read(fetched(fake_broker, 1, 3)[1], 1) == [(2, b"c")]
 
 
 def test_a_response_is_small_and_has_one_record_at_least(
-    world: World, partition: Partition
+    fake_broker: FakeBroker, partition: Partition
 ) -> None:
     large = bytes(2 * message_sets.BYTES_MAX)
     write(partition, large, *[b"x" * 1_000] * 200)
-    assert read(fetched(world, 0, 3)[1], 1) == [(0, large)]
-    data = fetched(world, 1, 3)[1]
+    assert read(fetched(fake_broker, 0, 3)[1], 1) == [(0, large)]
+    data = fetched(fake_broker, 1, 3)[1]
     assert len(data) < message_sets.BYTES_MAX + 2_000
     assert read(data, 1)[-1][0] > 50
 
 
-def test_records_that_nobody_can_read_are_an_error(world: World, partition: Partition) -> None:
+def test_records_that_nobody_can_read_are_an_error(
+    fake_broker: FakeBroker, partition: Partition
+) -> None:
     broken = build_batch([(b"k", b"v" * 100, (), TIME_MS)], compression=Compression.NONE)
     broken[61] ^= 0xFF  # the size of its record
     broken[17:21] = crc32c(broken[21:]).to_bytes(4, "big")
     partition.append(memoryview(broken), acks=1)
-    assert fetched(world, 0, 3) == (ErrorCode.CORRUPT_MESSAGE, b"")
+    assert fetched(fake_broker, 0, 3) == (ErrorCode.CORRUPT_MESSAGE, b"")

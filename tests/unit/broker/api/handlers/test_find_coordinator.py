@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -10,12 +10,10 @@ from controller.state import BrokerRegistration
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
+from tests.support.fake_broker import FakeBroker
 from tests.support.group_cluster import GroupCluster
 from tests.support.group_handlers import call, versions
 from tests.support.in_loop import in_loop
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
 
 
 async def find(cluster: GroupCluster, version: int, key: str = "g", key_type: int = 0) -> Any:
@@ -102,15 +100,15 @@ async def test_an_address_of_the_listener_that_was_asked() -> None:
     assert reply.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
 
 
-def test_an_empty_transactional_id_has_a_coordinator_as_in_kafka(world: World) -> None:
-    world.services.transactions = cast(
+def test_an_empty_transactional_id_has_a_coordinator_as_in_kafka(fake_broker: FakeBroker) -> None:
+    fake_broker.services.transactions = cast(
         Any,
         SimpleNamespace(
             topic=SimpleNamespace(metadata=object()),
             partition_of=lambda key: SimpleNamespace(leader_id=2),
         ),
     )
-    context = world.context(ApiKey.FIND_COORDINATOR, 4)
+    context = fake_broker.context(ApiKey.FIND_COORDINATOR, 4)
     request = FindCoordinatorRequest(key_type=1, coordinator_keys=[""])
-    (found,) = find_coordinator.handle(world.services, context, request).coordinators
+    (found,) = find_coordinator.handle(fake_broker.services, context, request).coordinators
     assert (found.key, found.error_code, found.node_id) == ("", 0, 2)

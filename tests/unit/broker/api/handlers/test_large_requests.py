@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -21,9 +21,7 @@ from ottla.protocol.messages import alter_configs_request as old_configs
 from ottla.protocol.messages import create_partitions_request as partitions
 from ottla.protocol.messages import create_topics_request as topics
 from ottla.protocol.messages import incremental_alter_configs_request as configs
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 TOO_MANY = ITEMS_MAX + 1
 
@@ -65,10 +63,10 @@ TOO_MANY = ITEMS_MAX + 1
     ],
 )
 def test_too_many_items_are_a_violation_of_the_policy(
-    world: World, handler: Any, request_: Any, kind: str
+    fake_broker: FakeBroker, handler: Any, request_: Any, kind: str
 ) -> None:
-    context = world.context(handler.api_key, handler.max_version)
+    context = fake_broker.context(handler.api_key, handler.max_version)
     with pytest.raises(ProtocolError, match=f"10001 {kind}; at most 10000 are allowed") as refusal:
-        asyncio.run(handler.handle(world.services, context, request_))
+        asyncio.run(handler.handle(fake_broker.services, context, request_))
     assert refusal.value.code == ErrorCode.POLICY_VIOLATION
-    assert world.controller.calls == []
+    assert fake_broker.controller.calls == []

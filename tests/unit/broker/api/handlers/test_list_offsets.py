@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -14,14 +13,12 @@ from ottla.protocol.messages.list_offsets_request import (
     ListOffsetsTopic,
 )
 from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
+from tests.support.fake_broker import FakeBroker, FakePartition
 from tests.support.page_cache import cold_at_first
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import FakePartition, World
 
 
 def call(
-    world: World,
+    fake_broker: FakeBroker,
     timestamp: int,
     version: int = 11,
     *,
@@ -32,8 +29,8 @@ def call(
     """(error, timestamp, offset, leader epoch)"""
     asked = ListOffsetsPartition(0, current_leader_epoch=epoch, timestamp=timestamp)
     response = list_offsets.handle(
-        world.services,
-        world.context(ApiKey.LIST_OFFSETS, version),
+        fake_broker.services,
+        fake_broker.context(ApiKey.LIST_OFFSETS, version),
         ListOffsetsRequest(
             isolation_level=int(committed), topics=[ListOffsetsTopic(topic, [asked])]
         ),
@@ -46,8 +43,8 @@ def call(
 
 
 @pytest.fixture
-def partition(world: World) -> FakePartition:
-    (partition,) = world.add_topic("t")
+def partition(fake_broker: FakeBroker) -> FakePartition:
+    (partition,) = fake_broker.add_topic("t")
     partition.log_start_offset = 10
     partition.batches = [b"x"] * 20
     partition.commit(25)
@@ -57,29 +54,31 @@ def partition(world: World) -> FakePartition:
 
 
 @pytest.mark.parametrize("version", [1, 4, 11])
-def test_earliest_and_latest(world: World, partition: FakePartition, version: int) -> None:
+def test_earliest_and_latest(
+    fake_broker: FakeBroker, partition: FakePartition, version: int
+) -> None:
     with_epoch = version >= 4
-    assert call(world, -2, version) == (0, -1, 10, 3 if with_epoch else -1)
-    assert call(world, -1, version) == (0, -1, 25, 5 if with_epoch else -1)
+    assert call(fake_broker, -2, version) == (0, -1, 10, 3 if with_epoch else -1)
+    assert call(fake_broker, -1, version) == (0, -1, 25, 5 if with_epoch else -1)
 
 
-def test_version_0_returns_a_list(world: World, partition: FakePartition) -> None:
-    assert call(world, -1, 0)[2] == 25
-    assert call(world, -2, 0)[2] == 10
+def test_version_0_returns_a_list(fake_broker: FakeBroker, partition: FakePartition) -> None:
+    assert call(fake_broker, -1, 0)[2] == 25
+    assert call(fake_broker, -2, 0)[2] == 10
 
 
 def test_read_committed_is_bounded_by_the_last_stable_offset(
-    world: World, partition: FakePartition
+    fake_broker: FakeBroker, partition: FakePartition
 ) -> None:
-    assert call(world, -1, committed=True) == (0, -1, 22, 5)
-    call(world, 1_000, committed=True)
+    assert call(fake_broker, -1, committed=True) == (0, -1, 22, 5)
+    call(fake_broker, 1_000, committed=True)
     assert partition.usable_log.asked_ends == [22]
 
 
-def test_by_time(world: World, partition: FakePartition) -> None:
+def test_by_time(fake_broker: FakeBroker, partition: FakePartition) -> None:
     partition.usable_log.timestamps = {1_000: (1_005, 17, 4)}
-    assert call(world, 1_000) == (0, 1_005, 17, 4)
-    assert call(world, 2_000) == (0, -1, -1, -1)
+    assert call(fake_broker, 1_000) == (0, 1_005, 17, 4)
+    assert call(fake_broker, 2_000) == (0, -1, -1, -1)
     assert partition.usable_log.asked_ends == [25, 25]
 
 
@@ -94,7 +93,7 @@ def test_by_time(world: World, partition: FakePartition) -> None:
     ],
 )
 def test_later_meanings_only_from_their_version_on(
-    world: World,
+    fake_broker: FakeBroker,
     partition: FakePartition,
     timestamp: int,
     since: int,
@@ -103,30 +102,30 @@ def test_later_meanings_only_from_their_version_on(
     partition.usable_log.max_timestamp = (999, 18, 4)
     for version in range(4, 12):
         expected = reply if version >= since else (ErrorCode.UNSUPPORTED_VERSION, -1, -1, -1)
-        assert call(world, timestamp, version) == expected
+        assert call(fake_broker, timestamp, version) == expected
 
 
 @pytest.mark.parametrize(("version", "code"), [(4, 5), (5, 78), (11, 78)])
 def test_latest_is_unknown_until_the_leader_has_committed_in_its_epoch(
-    world: World, partition: FakePartition, version: int, code: int
+    fake_broker: FakeBroker, partition: FakePartition, version: int, code: int
 ) -> None:
     partition.epoch_start_offset = 26
-    assert call(world, -1, version)[0] == code
-    assert call(world, 1_000, version)[0] == code
-    assert call(world, -2, version)[0] == 0
+    assert call(fake_broker, -1, version)[0] == code
+    assert call(fake_broker, 1_000, version)[0] == code
+    assert call(fake_broker, -2, version)[0] == 0
 
 
 @pytest.mark.parametrize(("epoch", "code"), [(-1, 0), (5, 0), (4, 74), (6, 75)])
 def test_the_clients_leader_epoch_is_checked(
-    world: World, partition: FakePartition, epoch: int, code: int
+    fake_broker: FakeBroker, partition: FakePartition, epoch: int, code: int
 ) -> None:
-    assert call(world, -1, epoch=epoch)[0] == code
+    assert call(fake_broker, -1, epoch=epoch)[0] == code
 
 
-def test_errors_are_per_partition(world: World, partition: FakePartition) -> None:
+def test_errors_are_per_partition(fake_broker: FakeBroker, partition: FakePartition) -> None:
     partition.error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-    assert call(world, -1) == (6, -1, -1, -1)
-    assert call(world, -1, topic="other") == (3, -1, -1, -1)
+    assert call(fake_broker, -1) == (6, -1, -1, -1)
+    assert call(fake_broker, -1, topic="other") == (3, -1, -1, -1)
 
 
 def test_a_failure_as_a_whole() -> None:
@@ -140,12 +139,12 @@ def test_a_failure_as_a_whole() -> None:
 
 
 def test_a_search_by_time_waits_for_the_disk_in_a_thread(
-    world: World, partition: FakePartition
+    fake_broker: FakeBroker, partition: FakePartition
 ) -> None:
     log = partition.usable_log
     log.timestamps = {1_000: (1_005, 17, 4)}
     log.offset_for_timestamp = cold_at_first(log.offset_for_timestamp)
     topic = ListOffsetsTopic("t", [ListOffsetsPartition(0, timestamp=1_000)])
-    context = world.context(ApiKey.LIST_OFFSETS, 11)
-    reply = list_offsets.handle(world.services, context, ListOffsetsRequest(topics=[topic]))
+    context = fake_broker.context(ApiKey.LIST_OFFSETS, 11)
+    reply = list_offsets.handle(fake_broker.services, context, ListOffsetsRequest(topics=[topic]))
     assert [p.offset for p in asyncio.run(reply).topics[0].partitions] == [17]

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from broker.api.handlers import list_partition_reassignments
 from controller.generated import metadata_pb2 as pb
@@ -13,14 +13,12 @@ from ottla.protocol.messages.list_partition_reassignments_response import (
     ListPartitionReassignmentsResponse,
 )
 from tests.support.cluster_states import Cluster
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 Ongoing = dict[tuple[str, int], tuple[list[int], list[int], list[int]]]
 
 
-def call(world: World, topics: list[ListPartitionReassignmentsTopics] | None) -> Ongoing:
+def call(fake_broker: FakeBroker, topics: list[ListPartitionReassignmentsTopics] | None) -> Ongoing:
     """(replicas, adding, removing) by partition."""
     cluster = Cluster(4)
     cluster.topic("t", [1, 2, 3], [1, 2, 3])
@@ -38,10 +36,10 @@ def call(world: World, topics: list[ListPartitionReassignmentsTopics] | None) ->
             replication_factor_may_change=True,
         )
     )
-    world.metadata.state = cluster.state
-    context = world.context(ApiKey.LIST_PARTITION_REASSIGNMENTS, 0)
+    fake_broker.metadata.state = cluster.state
+    context = fake_broker.context(ApiKey.LIST_PARTITION_REASSIGNMENTS, 0)
     asked = ListPartitionReassignmentsRequest(topics=topics)
-    reply = list_partition_reassignments.handle(world.services, context, asked)
+    reply = list_partition_reassignments.handle(fake_broker.services, context, asked)
     response = ListPartitionReassignmentsResponse.decode(
         cast(ListPartitionReassignmentsResponse, reply).encode(0), 0
     )
@@ -52,17 +50,17 @@ def call(world: World, topics: list[ListPartitionReassignmentsTopics] | None) ->
     }
 
 
-def test_all_that_are_under_way(world: World) -> None:
-    assert call(world, None) == {
+def test_all_that_are_under_way(fake_broker: FakeBroker) -> None:
+    assert call(fake_broker, None) == {
         ("t", 1): ([4, 1, 2, 3], [4], [3]),
         ("u", 0): ([4, 1, 2, 3], [4], [3]),
     }
 
 
-def test_only_what_is_asked_for_and_exists(world: World) -> None:
+def test_only_what_is_asked_for_and_exists(fake_broker: FakeBroker) -> None:
     asked = [
         ListPartitionReassignmentsTopics("t", [0, 1, 7]),
         ListPartitionReassignmentsTopics("still", [0]),
         ListPartitionReassignmentsTopics("nope", [0]),
     ]
-    assert list(call(world, asked)) == [("t", 1)]
+    assert list(call(fake_broker, asked)) == [("t", 1)]

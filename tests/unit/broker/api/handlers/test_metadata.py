@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -12,9 +12,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 from ottla.protocol.messages.metadata_response import MetadataResponse
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 
 def request(*topics: str | bytes, **fields: Any) -> MetadataRequest:
@@ -30,10 +28,10 @@ def request(*topics: str | bytes, **fields: Any) -> MetadataRequest:
 
 
 def call(
-    world: World, asked: MetadataRequest, version: int = 12, listener: str = "CLIENTS"
+    fake_broker: FakeBroker, asked: MetadataRequest, version: int = 12, listener: str = "CLIENTS"
 ) -> MetadataResponse:
     reply = metadata.handle(
-        world.services, world.context(ApiKey.METADATA, version, listener), asked
+        fake_broker.services, fake_broker.context(ApiKey.METADATA, version, listener), asked
     )
     if asyncio.iscoroutine(reply):
         reply = asyncio.run(reply)
@@ -42,21 +40,21 @@ def call(
     return MetadataResponse.decode(out, version)
 
 
-def test_brokers_the_cluster_and_its_controller(world: World) -> None:
-    response = call(world, request())
+def test_brokers_the_cluster_and_its_controller(fake_broker: FakeBroker) -> None:
+    response = call(fake_broker, request())
     assert [(b.node_id, b.host, b.port, b.rack) for b in response.brokers] == [
         (number, f"host{number}", 9000 + number, f"rack{number}") for number in (1, 2, 3)
     ]
-    assert response.cluster_id == world.services.cluster_id
+    assert response.cluster_id == fake_broker.services.cluster_id
     assert response.controller_id == 1
     assert response.topics == []
 
 
-def test_only_live_brokers_of_the_listener_are_told(world: World) -> None:
-    world.state.add_broker(4, ("CLIENTS", "OTHER"))
-    world.state.brokers[2].fenced = True
-    assert [b.node_id for b in call(world, request()).brokers] == [1, 3, 4]
-    assert [b.node_id for b in call(world, request(), listener="OTHER").brokers] == [4]
+def test_only_live_brokers_of_the_listener_are_told(fake_broker: FakeBroker) -> None:
+    fake_broker.state.add_broker(4, ("CLIENTS", "OTHER"))
+    fake_broker.state.brokers[2].fenced = True
+    assert [b.node_id for b in call(fake_broker, request()).brokers] == [1, 3, 4]
+    assert [b.node_id for b in call(fake_broker, request(), listener="OTHER").brokers] == [4]
 
 
 @pytest.mark.parametrize(
@@ -64,27 +62,27 @@ def test_only_live_brokers_of_the_listener_are_told(world: World) -> None:
     [(2, (), 1), (2, (1,), 2), (9, (1,), 2), (None, (1,), 2), (1, (1, 2, 3), -1)],
 )
 def test_the_responding_broker_takes_admin_requests_while_it_is_alive(
-    world: World, controller: int | None, fenced: tuple[int, ...], told: int
+    fake_broker: FakeBroker, controller: int | None, fenced: tuple[int, ...], told: int
 ) -> None:
-    world.state.controller_id = controller
+    fake_broker.state.controller_id = controller
     for broker_id in fenced:
-        world.state.brokers[broker_id].fenced = True
-    assert call(world, request()).controller_id == told
+        fake_broker.state.brokers[broker_id].fenced = True
+    assert call(fake_broker, request()).controller_id == told
 
 
-def test_null_and_in_version_0_an_empty_list_mean_all_topics(world: World) -> None:
-    world.add_topic("b")
-    world.add_topic("a")
-    assert [t.name for t in call(world, MetadataRequest(topics=None)).topics] == ["a", "b"]
-    assert [t.name for t in call(world, request(), version=0).topics] == ["a", "b"]
-    assert call(world, request(), version=1).topics == []
+def test_null_and_in_version_0_an_empty_list_mean_all_topics(fake_broker: FakeBroker) -> None:
+    fake_broker.add_topic("b")
+    fake_broker.add_topic("a")
+    assert [t.name for t in call(fake_broker, MetadataRequest(topics=None)).topics] == ["a", "b"]
+    assert [t.name for t in call(fake_broker, request(), version=0).topics] == ["a", "b"]
+    assert call(fake_broker, request(), version=1).topics == []
 
 
-def test_a_topic_and_its_partitions(world: World) -> None:
-    world.add_topic("t", 2, internal=True)
-    world.state.brokers[3].fenced = True
-    world.state.topic_named("t").partitions[1].offline_replicas = (1,)
-    (topic,) = call(world, request("t")).topics
+def test_a_topic_and_its_partitions(fake_broker: FakeBroker) -> None:
+    fake_broker.add_topic("t", 2, internal=True)
+    fake_broker.state.brokers[3].fenced = True
+    fake_broker.state.topic_named("t").partitions[1].offline_replicas = (1,)
+    (topic,) = call(fake_broker, request("t")).topics
     assert (topic.name, topic.topic_id, topic.is_internal, topic.error_code) == (
         "t",
         b"t".ljust(16, b"."),
@@ -107,29 +105,29 @@ def test_a_topic_and_its_partitions(world: World) -> None:
     [(None, False, 12, 5), (2, True, 12, 72), (2, True, 5, 5)],
 )
 def test_a_partition_without_a_leader_for_this_listener(
-    world: World, leader: int | None, fenced: bool, version: int, code: int
+    fake_broker: FakeBroker, leader: int | None, fenced: bool, version: int, code: int
 ) -> None:
-    world.add_topic("t", leader_id=leader)
-    world.state.brokers[2].fenced = fenced
-    (partition,) = call(world, request("t"), version).topics[0].partitions
+    fake_broker.add_topic("t", leader_id=leader)
+    fake_broker.state.brokers[2].fenced = fenced
+    (partition,) = call(fake_broker, request("t"), version).topics[0].partitions
     assert (partition.error_code, partition.leader_id) == (code, -1)
 
 
-def test_topics_by_id(world: World) -> None:
-    (partition,) = world.add_topic("t")
-    found, missing = call(world, request(partition.topic_id, b"?" * 16)).topics
+def test_topics_by_id(fake_broker: FakeBroker) -> None:
+    (partition,) = fake_broker.add_topic("t")
+    found, missing = call(fake_broker, request(partition.topic_id, b"?" * 16)).topics
     assert (found.name, found.topic_id) == ("t", partition.topic_id)
     assert (missing.name, missing.topic_id, missing.error_code) == (None, b"?" * 16, 100)
 
 
 @pytest.mark.parametrize(("name", "code"), [("nothing", 3), ("a/b", 17), ("", 17)])
-def test_unknown_and_illegal_names(world: World, name: str, code: int) -> None:
-    (topic,) = call(world, request(name, allow_auto_topic_creation=False)).topics
+def test_unknown_and_illegal_names(fake_broker: FakeBroker, name: str, code: int) -> None:
+    (topic,) = call(fake_broker, request(name, allow_auto_topic_creation=False)).topics
     assert (topic.name, topic.error_code) == (name, code)
-    assert world.controller.calls == []
+    assert fake_broker.controller.calls == []
 
 
-def creates(world: World) -> None:
+def creates(fake_broker: FakeBroker) -> None:
     """The controller creates what it is asked for, and this broker sees it."""
 
     def reply(topics: Any) -> Any:
@@ -141,12 +139,12 @@ def creates(world: World) -> None:
             elif topic.name.startswith("race"):
                 code = ErrorCode.TOPIC_ALREADY_EXISTS
             elif not topic.name.startswith("slow"):
-                world.add_topic(topic.name)
+                fake_broker.add_topic(topic.name)
             results.append(SimpleNamespace(name=topic.name, code=code, message=None))
-        world.metadata.offset += 1
+        fake_broker.metadata.offset += 1
         return results
 
-    world.controller.respond = reply
+    fake_broker.controller.respond = reply
 
 
 @pytest.mark.parametrize(
@@ -159,21 +157,21 @@ def creates(world: World) -> None:
     ],
 )
 def test_unknown_topics_are_created_where_both_sides_allow_it(
-    world: World, enabled: bool, version: int, allowed: bool, created: bool
+    fake_broker: FakeBroker, enabled: bool, version: int, allowed: bool, created: bool
 ) -> None:
-    creates(world)
-    world.settings.auto_create_topics = enabled
+    creates(fake_broker)
+    fake_broker.settings.auto_create_topics = enabled
     asked = request("new", allow_auto_topic_creation=allowed)
-    (topic,) = call(world, asked, version).topics
+    (topic,) = call(fake_broker, asked, version).topics
     assert topic.error_code == (0 if created else 3)
-    assert len(world.controller.calls) == created
+    assert len(fake_broker.controller.calls) == created
 
 
-def test_each_topic_that_could_not_be_created_says_why(world: World) -> None:
-    creates(world)
-    world.add_topic("old")
+def test_each_topic_that_could_not_be_created_says_why(fake_broker: FakeBroker) -> None:
+    creates(fake_broker)
+    fake_broker.add_topic("old")
     names = ("old", "new", "bad", "slow", "race", "a/b", "__consumer_offsets")
-    topics = call(world, request(*names)).topics
+    topics = call(fake_broker, request(*names)).topics
     assert {t.name: ErrorCode(t.error_code).name for t in topics} == {
         "old": "NONE",
         "new": "NONE",
@@ -185,19 +183,19 @@ def test_each_topic_that_could_not_be_created_says_why(world: World) -> None:
     }
 
 
-def test_responses_are_shared_until_the_metadata_changes(world: World) -> None:
+def test_responses_are_shared_until_the_metadata_changes(fake_broker: FakeBroker) -> None:
     def ask(topic: str, version: int = 12, listener: str = "CLIENTS") -> Any:
-        context = world.context(ApiKey.METADATA, version, listener)
-        return metadata.handle(world.services, context, request(topic)).body
+        context = fake_broker.context(ApiKey.METADATA, version, listener)
+        return metadata.handle(fake_broker.services, context, request(topic)).body
 
-    world.add_topic("t")
-    world.add_topic("u")
+    fake_broker.add_topic("t")
+    fake_broker.add_topic("u")
     first = ask("t")
     assert ask("t") is first
     assert ask("u") is not first
     assert ask("t", version=11) is not first
     assert ask("t", listener="OTHER") is not first
-    world.metadata.offset += 1
+    fake_broker.metadata.offset += 1
     assert ask("t") is not first
 
 
@@ -209,38 +207,40 @@ def test_a_failure_as_a_whole() -> None:
         response.encode(version)
 
 
-def test_a_controller_that_cannot_be_asked_leaves_topics_for_later(world: World) -> None:
-    world.controller.error = ProtocolError(ErrorCode.NOT_CONTROLLER)
-    (topic,) = call(world, request("new")).topics
+def test_a_controller_that_cannot_be_asked_leaves_topics_for_later(fake_broker: FakeBroker) -> None:
+    fake_broker.controller.error = ProtocolError(ErrorCode.NOT_CONTROLLER)
+    (topic,) = call(fake_broker, request("new")).topics
     assert topic.error_code == ErrorCode.LEADER_NOT_AVAILABLE
 
 
-def fence(world: World, broker_id: int) -> None:
-    world.state.brokers[broker_id].broker_epoch = 7
-    world.services.departures.note_metadata(world.services.metadata.state, [broker_id], 0)
-    world.state.brokers[broker_id].fenced = True
-    world.services.departures.note_metadata(
-        world.services.metadata.state, [broker_id], world.clock.now_ms()
+def fence(fake_broker: FakeBroker, broker_id: int) -> None:
+    fake_broker.state.brokers[broker_id].broker_epoch = 7
+    fake_broker.services.departures.note_metadata(
+        fake_broker.services.metadata.state, [broker_id], 0
+    )
+    fake_broker.state.brokers[broker_id].fenced = True
+    fake_broker.services.departures.note_metadata(
+        fake_broker.services.metadata.state, [broker_id], fake_broker.clock.now_ms()
     )
 
 
-def test_a_broker_that_has_just_left_is_listed_but_offline(world: World) -> None:
-    world.add_topic("t")
-    fence(world, 3)
-    response = call(world, request("t"))
+def test_a_broker_that_has_just_left_is_listed_but_offline(fake_broker: FakeBroker) -> None:
+    fake_broker.add_topic("t")
+    fence(fake_broker, 3)
+    response = call(fake_broker, request("t"))
     assert [b.node_id for b in response.brokers] == [1, 2, 3]
     assert response.brokers[2].port == 9003
     assert response.topics[0].partitions[0].offline_replicas == [3]
-    world.clock.advance(LINGER_MS)
-    assert [b.node_id for b in call(world, request("t")).brokers] == [1, 2]
+    fake_broker.clock.advance(LINGER_MS)
+    assert [b.node_id for b in call(fake_broker, request("t")).brokers] == [1, 2]
 
 
-def test_what_a_dead_broker_leads_has_no_leader(world: World) -> None:
-    world.add_topic("t", leader_id=2)
-    world.state.brokers[2].broker_epoch = 7
-    assert call(world, request("t")).topics[0].partitions[0].leader_id == 2
-    world.services.departures.note_dead(2, 7, world.clock.now_ms())
-    response = call(world, request("t"))
+def test_what_a_dead_broker_leads_has_no_leader(fake_broker: FakeBroker) -> None:
+    fake_broker.add_topic("t", leader_id=2)
+    fake_broker.state.brokers[2].broker_epoch = 7
+    assert call(fake_broker, request("t")).topics[0].partitions[0].leader_id == 2
+    fake_broker.services.departures.note_dead(2, 7, fake_broker.clock.now_ms())
+    response = call(fake_broker, request("t"))
     (partition,) = response.topics[0].partitions
     assert (partition.leader_id, partition.error_code) == (-1, ErrorCode.LEADER_NOT_AVAILABLE)
     assert partition.leader_epoch == 5
@@ -258,28 +258,28 @@ def test_what_a_dead_broker_leads_has_no_leader(world: World) -> None:
     ],
 )
 def test_leaders_are_checked_before_they_are_named(
-    world: World, asked: MetadataRequest, checked: list[int]
+    fake_broker: FakeBroker, asked: MetadataRequest, checked: list[int]
 ) -> None:
-    world.add_topic("t", leader_id=2)
-    world.add_topic("u", leader_id=3)
-    world.state.brokers[2].broker_epoch = 7
+    fake_broker.add_topic("t", leader_id=2)
+    fake_broker.add_topic("u", leader_id=3)
+    fake_broker.state.brokers[2].broker_epoch = 7
     seen: list[int] = []
 
     async def dial() -> None:
-        world.services.departures.note_dead(2, 7, world.clock.now_ms())
+        fake_broker.services.departures.note_dead(2, 7, fake_broker.clock.now_ms())
 
     def check(broker_ids: Any) -> Any:
         seen.extend(sorted(broker_ids))
         return dial() if 2 in seen else None
 
-    world.services.peers = cast(Any, SimpleNamespace(check=check))
-    response = call(world, asked)
+    fake_broker.services.peers = cast(Any, SimpleNamespace(check=check))
+    response = call(fake_broker, asked)
     assert seen == checked
     leaders = {t.name: t.partitions[0].leader_id for t in response.topics}
     assert leaders.get("t", -1) == -1
     assert leaders.get("u", 3) == 3
 
 
-def test_a_topic_that_is_asked_for_twice_is_told_once(world: World) -> None:
-    world.add_topic("t")
-    assert [topic.name for topic in call(world, request("t", "u", "t")).topics] == ["t", "u"]
+def test_a_topic_that_is_asked_for_twice_is_told_once(fake_broker: FakeBroker) -> None:
+    fake_broker.add_topic("t")
+    assert [topic.name for topic in call(fake_broker, request("t", "u", "t")).topics] == ["t", "u"]

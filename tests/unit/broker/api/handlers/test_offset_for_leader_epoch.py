@@ -1,7 +1,5 @@
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import pytest
 
 from broker.api.handlers import offset_for_leader_epoch
@@ -12,9 +10,7 @@ from ottla.protocol.messages.offset_for_leader_epoch_request import (
     OffsetForLeaderPartition,
     OffsetForLeaderTopic,
 )
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 
 def request(current: int, epoch: int, topic: str = "t") -> OffsetForLeaderEpochRequest:
@@ -23,11 +19,11 @@ def request(current: int, epoch: int, topic: str = "t") -> OffsetForLeaderEpochR
 
 
 def call(
-    world: World, current: int, epoch: int, version: int = 4, topic: str = "t"
+    fake_broker: FakeBroker, current: int, epoch: int, version: int = 4, topic: str = "t"
 ) -> tuple[int, int, int]:
     response = offset_for_leader_epoch.handle(
-        world.services,
-        world.context(ApiKey.OFFSET_FOR_LEADER_EPOCH, version),
+        fake_broker.services,
+        fake_broker.context(ApiKey.OFFSET_FOR_LEADER_EPOCH, version),
         request(current, epoch, topic),
     )
     response.encode(version)
@@ -36,19 +32,19 @@ def call(
 
 
 @pytest.mark.parametrize("version", [2, 3, 4])
-def test_where_an_epoch_ended(world: World, version: int) -> None:
-    world.add_topic("t")
-    assert call(world, 5, 3, version) == (0, 3, 30)
-    assert call(world, -1, 9, version) == (0, -1, -1)
+def test_where_an_epoch_ended(fake_broker: FakeBroker, version: int) -> None:
+    fake_broker.add_topic("t")
+    assert call(fake_broker, 5, 3, version) == (0, 3, 30)
+    assert call(fake_broker, -1, 9, version) == (0, -1, -1)
 
 
-def test_errors_are_per_partition(world: World) -> None:
-    (partition,) = world.add_topic("t")
-    assert call(world, 4, 3)[0] == ErrorCode.FENCED_LEADER_EPOCH
-    assert call(world, 6, 3)[0] == ErrorCode.UNKNOWN_LEADER_EPOCH
-    assert call(world, -1, 3, topic="other")[0] == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+def test_errors_are_per_partition(fake_broker: FakeBroker) -> None:
+    (partition,) = fake_broker.add_topic("t")
+    assert call(fake_broker, 4, 3)[0] == ErrorCode.FENCED_LEADER_EPOCH
+    assert call(fake_broker, 6, 3)[0] == ErrorCode.UNKNOWN_LEADER_EPOCH
+    assert call(fake_broker, -1, 3, topic="other")[0] == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     partition.error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-    assert call(world, -1, 3)[0] == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert call(fake_broker, -1, 3)[0] == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
 def test_a_failure_as_a_whole() -> None:

@@ -3,7 +3,7 @@ from __future__ import annotations
 import asyncio
 import gc
 from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -13,37 +13,11 @@ from broker.api.handlers.spec import CloseConnection
 from broker.coordinators.transactions.admission import BatchOrigin
 from ottla.core.errors import ErrorCode, ProtocolError, RecordsRefused
 from ottla.protocol.api import ApiKey
-from ottla.protocol.messages.produce_request import (
-    PartitionProduceData,
-    ProduceRequest,
-    TopicProduceData,
-)
+from ottla.protocol.messages.produce_request import ProduceRequest
 from ottla.protocol.messages.produce_response import ProduceResponse
 from ottla.record.build import build_batch
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import FakePartition, World
-
-BATCH = bytes(22) + b"\0" + bytes(60)
-
-
-def request(
-    *indexes: int, acks: int = -1, topic: str = "t", batch: bytes | None = BATCH, **fields: Any
-) -> ProduceRequest:
-    data = [
-        PartitionProduceData(index, None if batch is None else memoryview(bytearray(batch)))
-        for index in indexes
-    ]
-    topics = [TopicProduceData(topic, topic.encode().ljust(16, b"."), data)]
-    return ProduceRequest(acks=acks, timeout_ms=10_000, topic_data=topics, **fields)
-
-
-def call(world: World, asked: ProduceRequest, version: int = 12) -> Any:
-    return produce.handle(world.services, world.context(ApiKey.PRODUCE, version), asked)
-
-
-def codes(response: ProduceResponse) -> list[int]:
-    return [p.error_code for topic in response.responses for p in topic.partition_responses]
+from tests.support.fake_broker import FakeBroker, FakePartition
+from tests.unit.broker.api.handlers.produce_calls import BATCH, call, codes, request
 
 
 def run(test: Coroutine[Any, Any, None]) -> None:
@@ -71,20 +45,20 @@ def run(test: Coroutine[Any, Any, None]) -> None:
     assert errors == []
 
 
-def test_a_topic_of_the_clusters_own_is_not_for_clients(world: World) -> None:
-    (partition,) = world.add_topic("__consumer_offsets", internal=True)
+def test_a_topic_of_the_clusters_own_is_not_for_clients(fake_broker: FakeBroker) -> None:
+    (partition,) = fake_broker.add_topic("__consumer_offsets", internal=True)
     asked = request(0, topic="__consumer_offsets", acks=1)
-    assert codes(call(world, asked)) == [ErrorCode.INVALID_TOPIC_EXCEPTION]
+    assert codes(call(fake_broker, asked)) == [ErrorCode.INVALID_TOPIC_EXCEPTION]
     assert partition.batches == []
 
 
 @pytest.mark.parametrize("version", [7, 8, 13])
-def test_refused_records_are_named_from_version_8_on(world: World, version: int) -> None:
-    (partition,) = world.add_topic("t")
+def test_refused_records_are_named_from_version_8_on(fake_broker: FakeBroker, version: int) -> None:
+    (partition,) = fake_broker.add_topic("t")
     partition.error = RecordsRefused(
         ErrorCode.INVALID_RECORD, "2 of 5 records", ((1, "no key"), (4, "no key"))
     )
-    response = call(world, request(0), version)
+    response = call(fake_broker, request(0), version)
     result = ProduceResponse.decode(response.encode(version), version).responses[0]
     (reply,) = result.partition_responses
     assert reply.error_code == ErrorCode.INVALID_RECORD
@@ -94,10 +68,10 @@ def test_refused_records_are_named_from_version_8_on(world: World, version: int)
 
 
 @pytest.mark.parametrize("version", [3, 8, 9, 12, 13])
-def test_acks_1_appends_and_responds_at_once(world: World, version: int) -> None:
-    partitions = world.add_topic("t", 2)
+def test_acks_1_appends_and_responds_at_once(fake_broker: FakeBroker, version: int) -> None:
+    partitions = fake_broker.add_topic("t", 2)
     partitions[1].batches = [b"before"]
-    response = call(world, request(0, 1, acks=1), version)
+    response = call(fake_broker, request(0, 1, acks=1), version)
     assert codes(response) == [0, 0]
     offsets = [p.base_offset for p in response.responses[0].partition_responses]
     assert offsets == [0, 1]
@@ -107,10 +81,12 @@ def test_acks_1_appends_and_responds_at_once(world: World, version: int) -> None
     )
 
 
-def test_acks_all_appends_at_once_and_responds_when_all_are_committed(world: World) -> None:
+def test_acks_all_appends_at_once_and_responds_when_all_are_committed(
+    fake_broker: FakeBroker,
+) -> None:
     async def test() -> None:
-        first, second = world.add_topic("t", 2)
-        reply = call(world, request(0, 1))
+        first, second = fake_broker.add_topic("t", 2)
+        reply = call(fake_broker, request(0, 1))
         assert (len(first.batches), len(second.batches)) == (1, 1)
         assert first.commits[0][:2] == (1, 5)
         first.commit(1)
@@ -119,17 +95,18 @@ def test_acks_all_appends_at_once_and_responds_when_all_are_committed(world: Wor
         second.commit(1)
         response = await reply
         assert codes(response) == [0, 0]
-        assert len(world.services.deadlines) == 0
+        assert len(fake_broker.services.deadlines) == 0
 
     run(test())
 
 
-def test_batches_are_appended_before_the_handler_returns(world: World) -> None:
+def test_batches_are_appended_before_the_handler_returns(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        (partition,) = world.add_topic("t")
-        context = world.context(ApiKey.PRODUCE, 9)
+        (partition,) = fake_broker.add_topic("t")
+        context = fake_broker.context(ApiKey.PRODUCE, 9)
         replies = [
-            produce.HANDLER.handle(world.services, context, request(0, acks=1)) for _ in range(3)
+            produce.HANDLER.handle(fake_broker.services, context, request(0, acks=1))
+            for _ in range(3)
         ]
         # Nothing has waited yet: the next request of the connection cannot overtake.
         assert len(partition.batches) == len(replies)
@@ -137,11 +114,11 @@ def test_batches_are_appended_before_the_handler_returns(world: World) -> None:
     run(test())
 
 
-def test_a_duplicate_waits_for_the_original_batch(world: World) -> None:
+def test_a_duplicate_waits_for_the_original_batch(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        (partition,) = world.add_topic("t")
+        (partition,) = fake_broker.add_topic("t")
         partition.duplicate_at = 41
-        reply = call(world, request(0))
+        reply = call(fake_broker, request(0))
         assert partition.commits[0][0] == 42
         partition.commit(42)
         assert (await reply).responses[0].partition_responses[0].base_offset == 41
@@ -152,10 +129,12 @@ def test_a_duplicate_waits_for_the_original_batch(world: World) -> None:
 @pytest.mark.parametrize(
     "code", [ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND]
 )
-def test_a_failed_commit_is_the_error_of_its_partition_alone(world: World, code: ErrorCode) -> None:
+def test_a_failed_commit_is_the_error_of_its_partition_alone(
+    fake_broker: FakeBroker, code: ErrorCode
+) -> None:
     async def test() -> None:
-        first, second = world.add_topic("t", 2)
-        reply = call(world, request(0, 1))
+        first, second = fake_broker.add_topic("t", 2)
+        reply = call(fake_broker, request(0, 1))
         first.commits[0][2].fail(ProtocolError(code, "why"))
         second.commit(1)
         response = await reply
@@ -166,12 +145,12 @@ def test_a_failed_commit_is_the_error_of_its_partition_alone(world: World, code:
     run(test())
 
 
-def test_what_is_not_committed_in_time_is_timed_out(world: World) -> None:
+def test_what_is_not_committed_in_time_is_timed_out(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        first, second = world.add_topic("t", 2)
+        first, second = fake_broker.add_topic("t", 2)
         asked = request(0, 1)
         asked.timeout_ms = 1
-        reply = call(world, asked)
+        reply = call(fake_broker, asked)
         second.commit(1)
         response = await reply
         assert codes(response) == [ErrorCode.REQUEST_TIMED_OUT, 0]
@@ -181,11 +160,13 @@ def test_what_is_not_committed_in_time_is_timed_out(world: World) -> None:
     run(test())
 
 
-def test_a_commit_that_fails_in_the_turn_of_the_time_out_is_not_acknowledged(world: World) -> None:
+def test_a_commit_that_fails_in_the_turn_of_the_time_out_is_not_acknowledged(
+    fake_broker: FakeBroker,
+) -> None:
     """A paused leader wakes up: the metadata that deposes it and the timer come in one turn."""
 
     async def test() -> None:
-        first, second = world.add_topic("t", 2)
+        first, second = fake_broker.add_topic("t", 2)
         asked = request(0, 1)
         asked.timeout_ms = 0
 
@@ -195,7 +176,7 @@ def test_a_commit_that_fails_in_the_turn_of_the_time_out_is_not_acknowledged(wor
 
         # Runs in the same turn before the timer, so that what it wakes runs after the timer.
         asyncio.get_running_loop().call_soon(depose)
-        reply = call(world, asked)
+        reply = call(fake_broker, asked)
         second.commit(1)
         response = await reply
         assert codes(response) == [ErrorCode.NOT_LEADER_OR_FOLLOWER, 0]
@@ -204,12 +185,12 @@ def test_a_commit_that_fails_in_the_turn_of_the_time_out_is_not_acknowledged(wor
     run(test())
 
 
-def test_a_lost_connection_leaves_commits_until_their_time_is_up(world: World) -> None:
+def test_a_lost_connection_leaves_commits_until_their_time_is_up(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        first, second = world.add_topic("t", 2)
+        first, second = fake_broker.add_topic("t", 2)
         asked = request(0, 1)
         asked.timeout_ms = 1
-        reply = call(world, asked)
+        reply = call(fake_broker, asked)
         reply.cancel()
         await asyncio.sleep(0)
         first.commits[0][2].fail(ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER))
@@ -224,13 +205,13 @@ def test_a_lost_connection_leaves_commits_until_their_time_is_up(world: World) -
 @pytest.mark.parametrize("count", [2, 2_000])
 @pytest.mark.parametrize("end", ["committed", "failed", "timed out"])
 def test_a_waiting_response_is_complete_and_freed_without_the_garbage_collector(
-    world: World, end: str, count: int
+    fake_broker: FakeBroker, end: str, count: int
 ) -> None:
     async def test() -> None:
-        (partition,) = world.add_topic("t")
+        (partition,) = fake_broker.add_topic("t")
         asked = request(*[0] * count)
         asked.timeout_ms = 0 if end == "timed out" else 60_000
-        reply = asyncio.ensure_future(call(world, asked))
+        reply = asyncio.ensure_future(call(fake_broker, asked))
         while not reply.done():  # batches also end while the handler pauses
             if end == "committed":
                 partition.commit(count)
@@ -240,7 +221,7 @@ def test_a_waiting_response_is_complete_and_freed_without_the_garbage_collector(
             await asyncio.sleep(0)
         assert codes(await reply) == [{"committed": 0, "failed": 56, "timed out": 7}[end]] * count
         assert all(commit.done() for *_, commit in partition.commits)
-        assert len(world.services.deadlines) == 0
+        assert len(fake_broker.services.deadlines) == 0
 
     def count_pending() -> int:
         return sum(type(one) is PendingAcks for one in gc.get_objects())
@@ -254,10 +235,10 @@ def test_a_waiting_response_is_complete_and_freed_without_the_garbage_collector(
         gc.enable()
 
 
-def test_errors_are_per_partition(world: World) -> None:
-    first, second = world.add_topic("t", 2)
+def test_errors_are_per_partition(fake_broker: FakeBroker) -> None:
+    first, second = fake_broker.add_topic("t", 2)
     first.error = ProtocolError(ErrorCode.CORRUPT_MESSAGE, "wrong CRC")
-    response = call(world, request(0, 1, 7, acks=1))
+    response = call(fake_broker, request(0, 1, 7, acks=1))
     assert codes(response) == [2, 0, 3]
     assert response.responses[0].partition_responses[0].error_message == "wrong CRC"
     assert response.responses[0].partition_responses[0].base_offset == -1
@@ -265,19 +246,19 @@ def test_errors_are_per_partition(world: World) -> None:
     response.encode(12)
 
 
-def test_messages_for_people_only_where_the_version_has_a_field(world: World) -> None:
-    (partition,) = world.add_topic("t")
+def test_messages_for_people_only_where_the_version_has_a_field(fake_broker: FakeBroker) -> None:
+    (partition,) = fake_broker.add_topic("t")
     partition.error = ProtocolError(ErrorCode.CORRUPT_MESSAGE, "wrong CRC")
     for version in range(3, 14):
-        call(world, request(0, acks=1), version).encode(version)
+        call(fake_broker, request(0, acks=1), version).encode(version)
 
 
 @pytest.mark.parametrize("version", [9, 10, 13])
-def test_a_broker_that_does_not_lead_names_who_does(world: World, version: int) -> None:
-    (partition,) = world.add_topic("t", leader_id=2)
+def test_a_broker_that_does_not_lead_names_who_does(fake_broker: FakeBroker, version: int) -> None:
+    (partition,) = fake_broker.add_topic("t", leader_id=2)
     partition.error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     response = ProduceResponse.decode(
-        call(world, request(0, acks=1), version).encode(version), version
+        call(fake_broker, request(0, acks=1), version).encode(version), version
     )
     result = response.responses[0].partition_responses[0]
     assert result.error_code == 6
@@ -291,18 +272,18 @@ def test_a_broker_that_does_not_lead_names_who_does(world: World, version: int) 
 
 
 @pytest.mark.parametrize("version", [0, 1, 2])
-def test_old_versions_are_advertised_and_refused(world: World, version: int) -> None:
-    (partition,) = world.add_topic("t")
-    response = call(world, request(0, acks=1), version)
+def test_old_versions_are_advertised_and_refused(fake_broker: FakeBroker, version: int) -> None:
+    (partition,) = fake_broker.add_topic("t")
+    response = call(fake_broker, request(0, acks=1), version)
     assert codes(ProduceResponse.decode(response.encode(version), version)) == [35]
     assert partition.batches == []
     assert produce.HANDLER.min_version == 0
 
 
 @pytest.mark.parametrize("acks", [2, -2, 32767])
-def test_other_acks_are_refused(world: World, acks: int) -> None:
-    (partition,) = world.add_topic("t")
-    assert codes(call(world, request(0, acks=acks))) == [ErrorCode.INVALID_REQUIRED_ACKS]
+def test_other_acks_are_refused(fake_broker: FakeBroker, acks: int) -> None:
+    (partition,) = fake_broker.add_topic("t")
+    assert codes(call(fake_broker, request(0, acks=acks))) == [ErrorCode.INVALID_REQUIRED_ACKS]
     assert partition.batches == []
 
 
@@ -312,12 +293,12 @@ def transactional_batch() -> bytes:
     return bytes(batch)
 
 
-def test_a_transaction_needs_all_replicas_and_its_id(world: World) -> None:
-    (partition,) = world.add_topic("t")
+def test_a_transaction_needs_all_replicas_and_its_id(fake_broker: FakeBroker) -> None:
+    (partition,) = fake_broker.add_topic("t")
     asked = request(0, acks=1, transactional_id="tx")
-    assert codes(call(world, asked)) == [ErrorCode.INVALID_REQUIRED_ACKS]
+    assert codes(call(fake_broker, asked)) == [ErrorCode.INVALID_REQUIRED_ACKS]
     asked = request(0, batch=transactional_batch())
-    assert codes(call(world, asked)) == [ErrorCode.INVALID_TXN_STATE]
+    assert codes(call(fake_broker, asked)) == [ErrorCode.INVALID_TXN_STATE]
     assert partition.batches == []
 
 
@@ -349,12 +330,12 @@ def first_of_a_transaction() -> ProduceRequest:
 
 @pytest.mark.parametrize(("version", "implicit", "abortable"), [(10, 0, 0), (11, 0, 1), (12, 1, 1)])
 def test_the_first_batch_of_a_transaction_gets_its_response_once_admitted_and_committed(
-    world: World, version: int, implicit: int, abortable: int
+    fake_broker: FakeBroker, version: int, implicit: int, abortable: int
 ) -> None:
     async def test() -> None:
-        (partition,) = world.add_topic("t")
-        world.services.admissions = admissions = cast(Any, WaitingAdmissions())
-        reply = call(world, first_of_a_transaction(), version)
+        (partition,) = fake_broker.add_topic("t")
+        fake_broker.services.admissions = admissions = cast(Any, WaitingAdmissions())
+        reply = call(fake_broker, first_of_a_transaction(), version)
         origin = BatchOrigin("tx", 7, 2, bool(implicit), bool(abortable))
         assert admissions.asked == [(origin, 30)]
         admissions.appended[0].set_result(partition.append(memoryview(b""), acks=-1))
@@ -368,11 +349,11 @@ def test_the_first_batch_of_a_transaction_gets_its_response_once_admitted_and_co
     run(test())
 
 
-def test_a_batch_that_is_not_admitted_has_its_code(world: World) -> None:
+def test_a_batch_that_is_not_admitted_has_its_code(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        world.add_topic("t")
-        world.services.admissions = admissions = cast(Any, WaitingAdmissions())
-        reply = call(world, first_of_a_transaction())
+        fake_broker.add_topic("t")
+        fake_broker.services.admissions = admissions = cast(Any, WaitingAdmissions())
+        reply = call(fake_broker, first_of_a_transaction())
         refusal = ProtocolError(ErrorCode.TRANSACTION_ABORTABLE)
         admissions.appended[0].set_exception(refusal)
         assert codes(await reply) == [ErrorCode.TRANSACTION_ABORTABLE]
@@ -380,13 +361,15 @@ def test_a_batch_that_is_not_admitted_has_its_code(world: World) -> None:
     run(test())
 
 
-def test_an_admitted_batch_that_is_not_committed_in_time_is_given_up(world: World) -> None:
+def test_an_admitted_batch_that_is_not_committed_in_time_is_given_up(
+    fake_broker: FakeBroker,
+) -> None:
     async def test() -> None:
-        (partition,) = world.add_topic("t")
-        world.services.admissions = admissions = cast(Any, WaitingAdmissions())
+        (partition,) = fake_broker.add_topic("t")
+        fake_broker.services.admissions = admissions = cast(Any, WaitingAdmissions())
         asked = first_of_a_transaction()
         asked.timeout_ms = 1
-        reply = call(world, asked)
+        reply = call(fake_broker, asked)
         admissions.appended[0].set_result(partition.append(memoryview(b""), acks=-1))
         assert codes(await reply) == [ErrorCode.REQUEST_TIMED_OUT]
         await asyncio.sleep(0)
@@ -396,27 +379,27 @@ def test_an_admitted_batch_that_is_not_committed_in_time_is_given_up(world: Worl
 
 
 @pytest.mark.parametrize("batch", [None, b""])
-def test_a_request_without_records_is_refused(world: World, batch: bytes | None) -> None:
-    world.add_topic("t")
-    assert codes(call(world, request(0, acks=1, batch=batch))) == [ErrorCode.INVALID_RECORD]
+def test_a_request_without_records_is_refused(fake_broker: FakeBroker, batch: bytes | None) -> None:
+    fake_broker.add_topic("t")
+    assert codes(call(fake_broker, request(0, acks=1, batch=batch))) == [ErrorCode.INVALID_RECORD]
 
 
-def test_acks_0_has_no_response(world: World) -> None:
-    (partition,) = world.add_topic("t")
-    assert call(world, request(0, acks=0)) is None
+def test_acks_0_has_no_response(fake_broker: FakeBroker) -> None:
+    (partition,) = fake_broker.add_topic("t")
+    assert call(fake_broker, request(0, acks=0)) is None
     assert len(partition.batches) == 1
 
 
 def test_an_error_with_acks_0_closes_the_connection_after_all_were_appended(
-    world: World,
+    fake_broker: FakeBroker,
 ) -> None:
-    partitions: list[FakePartition] = world.add_topic("t", 2)
+    partitions: list[FakePartition] = fake_broker.add_topic("t", 2)
     partitions[0].error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     with pytest.raises(CloseConnection, match=r"acks=0 to t-0: NOT_LEADER_OR_FOLLOWER"):
-        call(world, request(0, 1, acks=0))
+        call(fake_broker, request(0, 1, acks=0))
     assert len(partitions[1].batches) == 1
     with pytest.raises(CloseConnection):
-        call(world, request(0, acks=0), version=2)
+        call(fake_broker, request(0, acks=0), version=2)
 
 
 def test_a_failure_as_a_whole_is_told_of_every_partition() -> None:
@@ -425,13 +408,13 @@ def test_a_failure_as_a_whole_is_told_of_every_partition() -> None:
     response.encode(12)
 
 
-def test_an_admission_after_the_time_out_leaves_no_waiter(world: World) -> None:
+def test_an_admission_after_the_time_out_leaves_no_waiter(fake_broker: FakeBroker) -> None:
     async def test() -> None:
-        (partition,) = world.add_topic("t")
-        world.services.admissions = admissions = WaitingAdmissions()
+        (partition,) = fake_broker.add_topic("t")
+        fake_broker.services.admissions = admissions = WaitingAdmissions()
         asked = first_of_a_transaction()
         asked.timeout_ms = 0
-        response = await call(world, asked)
+        response = await call(fake_broker, asked)
         admissions.appended[0].set_result(partition.append(memoryview(b""), acks=-1))
         await asyncio.sleep(0)
         assert codes(response) == [ErrorCode.REQUEST_TIMED_OUT]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -74,13 +74,11 @@ from ottla.protocol.messages.produce_request import (
 from ottla.record.build import build_batch
 from tests.support.authorizer import Refusing
 from tests.support.dispatched import ask
+from tests.support.fake_broker import FakeBroker
 from tests.support.group_cluster import index_of
 from tests.support.group_handlers import call, ready_cluster
 from tests.support.in_loop import in_loop
 from tests.support.node_settings import node_settings
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
 
 OF_THE_CLUSTER = [
     spec
@@ -106,31 +104,35 @@ def produce(acks: int, *topics: str) -> ProduceRequest:
 
 
 @pytest.mark.parametrize("acks", [1, -1])
-def test_a_produce_appends_what_is_allowed_and_reports_the_rest(world: World, acks: int) -> None:
-    world.services.authorizer = Refusing("closed")
-    (closed,), (opened,) = world.add_topic("closed"), world.add_topic("open")
+def test_a_produce_appends_what_is_allowed_and_reports_the_rest(
+    fake_broker: FakeBroker, acks: int
+) -> None:
+    fake_broker.services.authorizer = Refusing("closed")
+    (closed,), (opened,) = fake_broker.add_topic("closed"), fake_broker.add_topic("open")
     opened.notify = lambda waiter, *_: asyncio.get_running_loop().call_soon(waiter.finish, None)
-    response = ask(world.services, ApiKey.PRODUCE, 9, produce(acks, "closed", "open"))
+    response = ask(fake_broker.services, ApiKey.PRODUCE, 9, produce(acks, "closed", "open"))
     codes = {t.name: t.partition_responses[0].error_code for t in response.responses}
     assert codes == {"open": 0, "closed": ErrorCode.TOPIC_AUTHORIZATION_FAILED}
     assert (len(closed.batches), len(opened.batches)) == (0, 1)
 
 
 @pytest.mark.parametrize("topics", [("closed",), ("closed", "open")])
-def test_a_client_without_responses_is_disconnected(world: World, topics: tuple[str, ...]) -> None:
-    world.services.authorizer = Refusing("closed")
-    (opened,) = world.add_topic("open")
+def test_a_client_without_responses_is_disconnected(
+    fake_broker: FakeBroker, topics: tuple[str, ...]
+) -> None:
+    fake_broker.services.authorizer = Refusing("closed")
+    (opened,) = fake_broker.add_topic("open")
     with pytest.raises(CloseConnection):
-        ask(world.services, ApiKey.PRODUCE, 9, produce(0, *topics))
+        ask(fake_broker.services, ApiKey.PRODUCE, 9, produce(0, *topics))
     assert len(opened.batches) == topics.count("open")
 
 
-def test_a_refused_topic_is_not_looked_at(world: World) -> None:
-    world.services.authorizer = Refusing("secret")
+def test_a_refused_topic_is_not_looked_at(fake_broker: FakeBroker) -> None:
+    fake_broker.services.authorizer = Refusing("secret")
     request = ListOffsetsRequest(
         topics=[ListOffsetsTopic("secret", [ListOffsetsPartition(3, timestamp=-1)])]
     )
-    (topic,) = ask(world.services, ApiKey.LIST_OFFSETS, 5, request).topics
+    (topic,) = ask(fake_broker.services, ApiKey.LIST_OFFSETS, 5, request).topics
     (partition,) = topic.partitions
     assert (topic.name, partition.partition_index) == ("secret", 3)
     assert partition.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
@@ -138,43 +140,47 @@ def test_a_refused_topic_is_not_looked_at(world: World) -> None:
 
 @pytest.mark.parametrize("spec", OF_THE_CLUSTER, ids=lambda spec: spec.api_key.name)
 def test_who_may_not_administrate_the_cluster_hears_so_in_every_version(
-    world: World, spec: Any
+    fake_broker: FakeBroker, spec: Any
 ) -> None:
-    world.services.authorizer = Refusing(CLUSTER_NAME)
+    fake_broker.services.authorizer = Refusing(CLUSTER_NAME)
     for version in range(spec.min_version, spec.max_version + 1):
-        response = ask(world.services, spec.api_key, version, api_spec(spec.api_key).request_type())
+        response = ask(
+            fake_broker.services, spec.api_key, version, api_spec(spec.api_key).request_type()
+        )
         # Below version 3 DescribeLogDirs has no place for it: the response is empty, as Kafka's.
         if hasattr(response, "error_code") and (spec.api_key, version) not in NO_CODE:
             assert response.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED, version
 
 
 @pytest.mark.parametrize("version", [12, 13])
-def test_a_fetch_reads_only_what_is_allowed(world: World, version: int) -> None:
-    world.services.authorizer = Refusing("closed")
+def test_a_fetch_reads_only_what_is_allowed(fake_broker: FakeBroker, version: int) -> None:
+    fake_broker.services.authorizer = Refusing("closed")
     asked = []
     for name in ("closed", "open"):
-        (partition,) = world.add_topic(name)
+        (partition,) = fake_broker.add_topic(name)
         partition.batches.append(b"batch")
         partition.commit(1)
         named = {"topic": name} if version < 13 else {"topic_id": partition.topic_id}
         asked.append(FetchTopic(**named, partitions=[FetchPartition(0, partition_max_bytes=100)]))
-    context = world.context(ApiKey.FETCH, version)
-    response: Any = fetch.handle(world.services, context, FetchRequest(max_bytes=100, topics=asked))
+    context = fake_broker.context(ApiKey.FETCH, version)
+    response: Any = fetch.handle(
+        fake_broker.services, context, FetchRequest(max_bytes=100, topics=asked)
+    )
     closed, opened = (topic.partitions[0] for topic in response.responses)
     assert (closed.error_code, closed.records) == (ErrorCode.TOPIC_AUTHORIZATION_FAILED, b"")
     assert (opened.error_code, opened.records.data) == (0, b"batch")
 
 
-def test_metadata_does_not_say_whether_a_refused_topic_exists(world: World) -> None:
-    (secret,) = world.add_topic("secret")
-    world.add_topic("open")
-    world.services.authorizer = Refusing("secret", "unknown")
-    topics = ask(world.services, ApiKey.METADATA, 12, MetadataRequest(None)).topics
+def test_metadata_does_not_say_whether_a_refused_topic_exists(fake_broker: FakeBroker) -> None:
+    (secret,) = fake_broker.add_topic("secret")
+    fake_broker.add_topic("open")
+    fake_broker.services.authorizer = Refusing("secret", "unknown")
+    topics = ask(fake_broker.services, ApiKey.METADATA, 12, MetadataRequest(None)).topics
     assert [(topic.error_code, topic.name) for topic in topics] == [(0, "open")]
     wanted = [MetadataRequestTopic(name=name) for name in ("secret", "unknown")]
     wanted.append(MetadataRequestTopic(secret.topic_id, None))
-    topics = ask(world.services, ApiKey.METADATA, 12, MetadataRequest(wanted)).topics
-    counts = world.services.errors.counts
+    topics = ask(fake_broker.services, ApiKey.METADATA, 12, MetadataRequest(wanted)).topics
+    counts = fake_broker.services.errors.counts
     assert counts[ApiKey.METADATA, ErrorCode.TOPIC_AUTHORIZATION_FAILED] == 3
     assert [(topic.name, topic.topic_id) for topic in topics] == [
         ("secret", NIL_UUID),
@@ -182,18 +188,20 @@ def test_metadata_does_not_say_whether_a_refused_topic_exists(world: World) -> N
         (None, secret.topic_id),
     ]
     assert {topic.error_code for topic in topics} == {ErrorCode.TOPIC_AUTHORIZATION_FAILED}
-    assert world.controller.calls == []
+    assert fake_broker.controller.calls == []
 
 
-def test_metadata_creates_only_what_the_client_may_create(world: World) -> None:
-    world.services.authorizer = Refusing((Operation.CREATE, CLUSTER_NAME), (Operation.CREATE, "a"))
+def test_metadata_creates_only_what_the_client_may_create(fake_broker: FakeBroker) -> None:
+    fake_broker.services.authorizer = Refusing(
+        (Operation.CREATE, CLUSTER_NAME), (Operation.CREATE, "a")
+    )
     wanted = [MetadataRequestTopic(name=name) for name in ("a", "b")]
-    topics = ask(world.services, ApiKey.METADATA, 9, MetadataRequest(wanted)).topics
+    topics = ask(fake_broker.services, ApiKey.METADATA, 9, MetadataRequest(wanted)).topics
     assert {topic.name: topic.error_code for topic in topics} == {
         "a": ErrorCode.TOPIC_AUTHORIZATION_FAILED,
         "b": ErrorCode.LEADER_NOT_AVAILABLE,
     }
-    ((_, created, _),) = world.controller.calls
+    ((_, created, _),) = fake_broker.controller.calls
     assert [topic.name for topic in created] == ["b"]
 
 
@@ -201,24 +209,24 @@ def test_metadata_creates_only_what_the_client_may_create(world: World) -> None:
     ("names", "expected"), [((), {"open": 0}), (("open", "secret"), {"open": 0, "secret": 29})]
 )
 def test_topics_are_described_as_far_as_the_client_may(
-    world: World, names: tuple[str, ...], expected: dict[str, int]
+    fake_broker: FakeBroker, names: tuple[str, ...], expected: dict[str, int]
 ) -> None:
-    world.add_topic("secret", partitions=0)
-    world.add_topic("open", partitions=0)
-    world.services.authorizer = Refusing("secret")
+    fake_broker.add_topic("secret", partitions=0)
+    fake_broker.add_topic("open", partitions=0)
+    fake_broker.services.authorizer = Refusing("secret")
     request = DescribeTopicPartitionsRequest([TopicRequest(name) for name in names], 9)
-    topics = ask(world.services, ApiKey.DESCRIBE_TOPIC_PARTITIONS, 0, request).topics
+    topics = ask(fake_broker.services, ApiKey.DESCRIBE_TOPIC_PARTITIONS, 0, request).topics
     assert {topic.name: topic.error_code for topic in topics} == expected
 
 
-def test_settings_are_protected_as_their_resource(world: World) -> None:
-    world.services.settings = node_settings()
-    world.services.authorizer = Refusing("t", "g", CLUSTER_NAME)
+def test_settings_are_protected_as_their_resource(fake_broker: FakeBroker) -> None:
+    fake_broker.services.settings = node_settings()
+    fake_broker.services.authorizer = Refusing("t", "g", CLUSTER_NAME)
     kinds = {2: "t", 32: "g", 4: "1", 16: "s"}
     described = DescribeConfigsRequest([DescribeConfigsResource(*one) for one in kinds.items()])
     altered = IncrementalAlterConfigsRequest([AlterConfigsResource(*one) for one in kinds.items()])
-    results = ask(world.services, ApiKey.DESCRIBE_CONFIGS, 4, described).results
-    responses = ask(world.services, ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, altered).responses
+    results = ask(fake_broker.services, ApiKey.DESCRIBE_CONFIGS, 4, described).results
+    responses = ask(fake_broker.services, ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, altered).responses
     for found in (results, responses):
         assert {one.resource_type: ErrorCode(one.error_code).name for one in found} == {
             2: "TOPIC_AUTHORIZATION_FAILED",
@@ -228,13 +236,13 @@ def test_settings_are_protected_as_their_resource(world: World) -> None:
         }
 
 
-def test_who_may_write_to_any_topic_gets_a_producer_id(world: World) -> None:
-    world.controller.respond = lambda _: (1_000, 10)
-    authorizer = world.services.authorizer = Refusing(CLUSTER_NAME)
+def test_who_may_write_to_any_topic_gets_a_producer_id(fake_broker: FakeBroker) -> None:
+    fake_broker.controller.respond = lambda _: (1_000, 10)
+    authorizer = fake_broker.services.authorizer = Refusing(CLUSTER_NAME)
     request = InitProducerIdRequest(None, 0)
-    assert ask(world.services, ApiKey.INIT_PRODUCER_ID, 4, request).producer_id == 1_000
+    assert ask(fake_broker.services, ApiKey.INIT_PRODUCER_ID, 4, request).producer_id == 1_000
     authorizer.may_anything = False
-    response = ask(world.services, ApiKey.INIT_PRODUCER_ID, 4, request)
+    response = ask(fake_broker.services, ApiKey.INIT_PRODUCER_ID, 4, request)
     assert response.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
 
@@ -252,31 +260,33 @@ def test_who_may_write_to_any_topic_gets_a_producer_id(world: World) -> None:
     ],
 )
 def test_a_transaction_takes_all_partitions_or_none(
-    world: World, refused: str, codes: dict[str, str]
+    fake_broker: FakeBroker, refused: str, codes: dict[str, str]
 ) -> None:
-    world.services.authorizer = Refusing(refused)
+    fake_broker.services.authorizer = Refusing(refused)
     topics = [AddPartitionsToTxnTopic(name, [0]) for name in ("t", "u")]
     request = AddPartitionsToTxnRequest([], "pay", 1, 0, topics)
-    world.add_topic("t")
-    world.add_topic("u")
-    response = ask(world.services, ApiKey.ADD_PARTITIONS_TO_TXN, 3, request)
+    fake_broker.add_topic("t")
+    fake_broker.add_topic("u")
+    response = ask(fake_broker.services, ApiKey.ADD_PARTITIONS_TO_TXN, 3, request)
     results = response.results_by_topic_v3_and_below
     found = {t.name: t.results_by_partition[0].partition_error_code for t in results}
     assert {name: ErrorCode(code).name for name, code in found.items()} == codes
 
 
-def test_only_brokers_add_partitions_for_several_transactions(world: World) -> None:
-    world.add_topic("t")
-    world.services.authorizer = Refusing(CLUSTER_NAME)
+def test_only_brokers_add_partitions_for_several_transactions(fake_broker: FakeBroker) -> None:
+    fake_broker.add_topic("t")
+    fake_broker.services.authorizer = Refusing(CLUSTER_NAME)
     topics = [AddPartitionsToTxnTopic("t", [0])]
     request = AddPartitionsToTxnRequest([AddPartitionsToTxnTransaction("pay", 1, 0, False, topics)])
-    response = ask(world.services, ApiKey.ADD_PARTITIONS_TO_TXN, 4, request)
+    response = ask(fake_broker.services, ApiKey.ADD_PARTITIONS_TO_TXN, 4, request)
     assert response.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED
     (partition,) = response.results_by_transaction[0].topic_results[0].results_by_partition
     assert partition.partition_error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
 
-def test_transactions_are_listed_and_described_as_far_as_the_client_may(world: World) -> None:
+def test_transactions_are_listed_and_described_as_far_as_the_client_may(
+    fake_broker: FakeBroker,
+) -> None:
     stored = SimpleNamespace(
         partitions=[("secret", 0), ("open", 1)],
         state=SimpleNamespace(shown="Ongoing"),
@@ -296,14 +306,14 @@ def test_transactions_are_listed_and_described_as_far_as_the_client_may(world: W
         return stored
 
     transactions = SimpleNamespace(list_transactions=listed, describe=described)
-    world.services.transactions = cast(Any, transactions)
-    world.services.authorizer = Refusing("x", "secret")
+    fake_broker.services.transactions = cast(Any, transactions)
+    fake_broker.services.authorizer = Refusing("x", "secret")
     found = ask(
-        world.services, ApiKey.LIST_TRANSACTIONS, 0, ListTransactionsRequest()
+        fake_broker.services, ApiKey.LIST_TRANSACTIONS, 0, ListTransactionsRequest()
     ).transaction_states
     assert [one.transactional_id for one in found] == ["pay"]
     request = DescribeTransactionsRequest(["pay", "x"])
-    pay, x = ask(world.services, ApiKey.DESCRIBE_TRANSACTIONS, 0, request).transaction_states
+    pay, x = ask(fake_broker.services, ApiKey.DESCRIBE_TRANSACTIONS, 0, request).transaction_states
     assert [topic.topic for topic in pay.topics] == ["open"]
     assert x.error_code == ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 

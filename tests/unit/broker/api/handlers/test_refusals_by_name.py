@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 import typing
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -19,9 +19,7 @@ from ottla.protocol.entity_table import PATHS
 from tests.support.authorizer import Refusing
 from tests.support.dispatched import ask
 from tests.support.error_codes import error_codes
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 NAME = "refused"
 KINDS = {
@@ -65,9 +63,11 @@ def _item_type(hint: Any) -> Any:
 
 
 @pytest.mark.parametrize(("spec", "access"), CASES)
-def test_a_refused_name_is_reported_with_its_code(world: World, spec: Any, access: Access) -> None:
-    world.add_topic(NAME)
-    world.services.authorizer = Refusing(NAME, CLUSTER_NAME)
+def test_a_refused_name_is_reported_with_its_code(
+    fake_broker: FakeBroker, spec: Any, access: Access
+) -> None:
+    fake_broker.add_topic(NAME)
+    fake_broker.services.authorizer = Refusing(NAME, CLUSTER_NAME)
     request_type = api_spec(spec.api_key).request_type
     kinds = KINDS[access.resource]
     code = REFUSAL_CODES[access.resource]
@@ -84,4 +84,6 @@ def test_a_refused_name_is_reported_with_its_code(world: World, spec: Any, acces
                 if kind in ("topicName", "topicId") and kind not in kinds:
                     put(request, other, KINDS[ResourceType.TOPIC][kind])
             request = put(request, path, value)
-            assert code in error_codes(ask(world.services, spec.api_key, version, request)), version
+            assert code in error_codes(ask(fake_broker.services, spec.api_key, version, request)), (
+                version
+            )

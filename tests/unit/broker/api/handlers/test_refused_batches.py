@@ -7,25 +7,25 @@ import pytest
 from broker.api.handlers import refused_batches
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
-from tests.unit.broker.api.handlers.test_produce import call, codes, request
+from tests.unit.broker.api.handlers.produce_calls import call, codes, request
 
 NOT_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def send(world, sequence, *, index=0, version=12, producer_id=7, producer_epoch=0):
+def send(fake_broker, sequence, *, index=0, version=12, producer_id=7, producer_epoch=0):
     batch = build_batch(
         [(None, b"value", [], 0)],
         producer_id=producer_id,
         producer_epoch=producer_epoch,
         base_sequence=sequence,
     )
-    return codes(call(world, request(index, acks=1, batch=batch), version))[0]
+    return codes(call(fake_broker, request(index, acks=1, batch=batch), version))[0]
 
 
-def refuse(world, code=NOT_LEADER, sequences=(0,)):
-    partition, _ = world.add_topic("t", 2)
+def refuse(fake_broker, code=NOT_LEADER, sequences=(0,)):
+    partition, _ = fake_broker.add_topic("t", 2)
     partition.error = ProtocolError(code)
-    assert {send(world, sequence, version=9) for sequence in sequences} == {code}
+    assert {send(fake_broker, sequence, version=9) for sequence in sequences} == {code}
     partition.error = None
     return partition
 
@@ -34,26 +34,26 @@ def refuse(world, code=NOT_LEADER, sequences=(0,)):
 @pytest.mark.parametrize(
     "code", [NOT_LEADER, ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.KAFKA_STORAGE_ERROR]
 )
-def test_later_batches_fail_until_the_first_returns(world, code, first):
-    partition = refuse(world, code, (first, first + 1))
-    assert [send(world, first + step) for step in (2, 1)] == [code, code]
+def test_later_batches_fail_until_the_first_returns(fake_broker, code, first):
+    partition = refuse(fake_broker, code, (first, first + 1))
+    assert [send(fake_broker, first + step) for step in (2, 1)] == [code, code]
     assert partition.batches == []
-    assert [send(world, first + step) for step in range(3)] == [0, 0, 0]
-    assert not world.services.refused_batches.refusals
+    assert [send(fake_broker, first + step) for step in range(3)] == [0, 0, 0]
+    assert not fake_broker.services.refused_batches.refusals
 
 
 @pytest.mark.parametrize("version", [12, 13])
-def test_the_topic_may_appear_between_two_batches(world, version):
-    unknown = send(world, 0, version=version)
-    world.add_topic("t")
-    assert send(world, 1, version=version) == unknown != 0
-    assert send(world, 0, version=version) == 0
+def test_the_topic_may_appear_between_two_batches(fake_broker, version):
+    unknown = send(fake_broker, 0, version=version)
+    fake_broker.add_topic("t")
+    assert send(fake_broker, 1, version=version) == unknown != 0
+    assert send(fake_broker, 0, version=version) == 0
 
 
 @pytest.mark.parametrize("other", [{"index": 1}, {"producer_id": 8}, {"producer_epoch": 1}])
-def test_other_partitions_and_producers_continue(world, other):
-    refuse(world)
-    assert send(world, 1, **other) == 0
+def test_other_partitions_and_producers_continue(fake_broker, other):
+    refuse(fake_broker)
+    assert send(fake_broker, 1, **other) == 0
 
 
 @pytest.mark.parametrize(
@@ -61,32 +61,32 @@ def test_other_partitions_and_producers_continue(world, other):
     [(1, 5, NOT_LEADER), (1, 6, 0), (1, 9, 0), (0, 9, NOT_LEADER), (2, 0, 0)],
 )
 def test_a_log_that_knows_the_producer_gets_only_batches_that_leave_no_gap(
-    world, producer_epoch, last_sequence, code
+    fake_broker, producer_epoch, last_sequence, code
 ):
-    partition, _ = world.add_topic("t", 2)
+    partition, _ = fake_broker.add_topic("t", 2)
     partition.error = ProtocolError(NOT_LEADER)
-    assert send(world, 5, producer_epoch=1) == NOT_LEADER
+    assert send(fake_broker, 5, producer_epoch=1) == NOT_LEADER
     partition.error = None
     known = SimpleNamespace(producer_epoch=producer_epoch, last_sequence=last_sequence)
     partition.usable_log.producers[7] = known
-    assert send(world, 7, producer_epoch=1) == code
+    assert send(fake_broker, 7, producer_epoch=1) == code
 
 
-def test_a_batch_that_cannot_be_retried_is_not_awaited(world):
-    refuse(world, ErrorCode.MESSAGE_TOO_LARGE)
-    assert send(world, 1) == 0
+def test_a_batch_that_cannot_be_retried_is_not_awaited(fake_broker):
+    refuse(fake_broker, ErrorCode.MESSAGE_TOO_LARGE)
+    assert send(fake_broker, 1) == 0
 
 
-def test_later_batches_do_not_prolong_the_wait(world):
-    refuse(world)
-    world.clock.advance(refused_batches.KEPT_MS - 1)
-    assert send(world, 1) == NOT_LEADER
-    world.clock.advance(1)
-    assert send(world, 1) == 0
+def test_later_batches_do_not_prolong_the_wait(fake_broker):
+    refuse(fake_broker)
+    fake_broker.clock.advance(refused_batches.KEPT_MS - 1)
+    assert send(fake_broker, 1) == NOT_LEADER
+    fake_broker.clock.advance(1)
+    assert send(fake_broker, 1) == 0
 
 
-def test_the_number_of_refusals_is_bounded(world, monkeypatch):
+def test_the_number_of_refusals_is_bounded(fake_broker, monkeypatch):
     monkeypatch.setattr(refused_batches, "KEPT_MAX", 3)
     for producer_id in range(10):
-        send(world, 0, producer_id=producer_id)
-    assert len(world.services.refused_batches.refusals) == 3
+        send(fake_broker, 0, producer_id=producer_id)
+    assert len(fake_broker.services.refused_batches.refusals) == 3

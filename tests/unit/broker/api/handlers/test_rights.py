@@ -21,6 +21,7 @@ from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from tests.support.dispatched import ask
 from tests.support.error_codes import error_codes
+from tests.support.fake_broker import FakeBroker
 from tests.support.required_rights import (
     CASES,
     MISSING,
@@ -34,7 +35,6 @@ from tests.support.required_rights import (
     allowed_all_but,
 )
 from tests.support.willing_broker import GROUP, TOPIC, make_willing
-from tests.unit.broker.api.handlers.conftest import World
 
 CLIENT = "User:client"
 OF_THE_TOPIC = [
@@ -47,22 +47,22 @@ OF_THE_TOPIC = [
 
 def send(case: Case, acls: list[Acl], *, has_topic: bool = True) -> tuple[Any, list[str]]:
     """The response of a fresh broker with these entries, and what the request changed."""
-    world = World()
-    changed = make_willing(world)
-    message = case.message(world.state.topic_ids[TOPIC])
+    fake_broker = FakeBroker()
+    changed = make_willing(fake_broker)
+    message = case.message(fake_broker.state.topic_ids[TOPIC])
     if not has_topic:
-        world.state.topics.clear()
-        world.state.topic_ids.clear()
-        world.partitions.clear()
+        fake_broker.state.topics.clear()
+        fake_broker.state.topic_ids.clear()
+        fake_broker.partitions.clear()
     cache = SimpleNamespace(
         state=SimpleNamespace(acls=acls, accounts={}), subscribe=lambda listener: None
     )
-    world.services.authorizer = AclAuthorizer(cast(Any, cache))
+    fake_broker.services.authorizer = AclAuthorizer(cast(Any, cache))
     session = Session("c-1", "CLIENTS", "127.0.0.1")
     session.authenticate(CLIENT, "PLAIN", None)
     if case.in_share_session:
-        ask(world.services, *SHARE_OPENING, session=session)
-    response = ask(world.services, case.key, case.version, message, session=session)
+        ask(fake_broker.services, *SHARE_OPENING, session=session)
+    response = ask(fake_broker.services, case.key, case.version, message, session=session)
     return response, changed
 
 

@@ -8,17 +8,11 @@ import pytest
 from broker.api.audit.refusals import refused
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.control.metadata_cache import MetadataCache
-from broker.shares.delivery.acknowledgements import (
-    AcknowledgeType,
-)
+from broker.shares.delivery.acknowledgements import AcknowledgeType
 from broker.shares.delivery.machine import Counts
 from controller.state import QuotasChanged
 from ottla.core.errors import ErrorCode
-from ottla.protocol.messages.share_fetch_request import (
-    FetchPartition,
-    FetchTopic,
-    ForgottenTopic,
-)
+from ottla.protocol.messages.share_fetch_request import FetchPartition, FetchTopic, ForgottenTopic
 from tests.support.in_loop import in_loop, turns
 from tests.support.share_broker import ShareBroker, Worker, acquired, errors
 
@@ -47,7 +41,7 @@ async def test_an_invalid_request_opens_no_session(fields: dict[str, Any]):
 @in_loop
 async def test_both_apis_need_the_finalized_level():
     broker = ShareBroker()
-    broker.world.state.features.clear()
+    broker.fake_broker.state.features.clear()
     for response in (await Worker(broker).fetch(), await Worker(broker).acknowledge()):
         assert errors(response) == {"UNSUPPORTED_VERSION"}
         assert "ottla upgrade finalize" in response.result().error_message
@@ -67,7 +61,7 @@ async def test_a_fetch_that_renews_acquires_nothing_and_awaits_no_write():
 async def test_a_revoked_right_stops_a_waiting_fetch_and_acknowledgements():
     broker = ShareBroker()
     authorizer = SimpleNamespace(allows_all=False, allows=lambda *_: True)
-    broker.world.services.authorizer = authorizer
+    broker.fake_broker.services.authorizer = authorizer
     broker.produce(1)
     worker = Worker(broker)
     await worker.take()
@@ -85,7 +79,7 @@ async def test_a_revoked_right_stops_a_waiting_fetch_and_acknowledgements():
 async def test_a_client_above_its_quota_receives_its_records_and_a_pause():
     broker = ShareBroker()
     cache = MetadataCache()
-    broker.world.services.quotas = ClientQuotas(cache, broker.world.clock)
+    broker.fake_broker.services.quotas = ClientQuotas(cache, broker.fake_broker.clock)
     cache.apply([QuotasChanged((("client-id", None),), {"consumer_byte_rate": 10})], 1, 1)
     broker.produce(1, 1, 1)
     worker = Worker(broker)

@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -10,9 +9,7 @@ from broker.api.handlers import unregister_broker
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.unregister_broker_request import UnregisterBrokerRequest
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 
 @pytest.mark.parametrize(
@@ -23,7 +20,7 @@ if TYPE_CHECKING:
     ],
 )
 def test_the_controllers_response(
-    world: World, error: ProtocolError | None, code: int, message: str | None
+    fake_broker: FakeBroker, error: ProtocolError | None, code: int, message: str | None
 ) -> None:
     asked: list[int] = []
 
@@ -33,10 +30,10 @@ def test_the_controllers_response(
             raise error
 
     admin = SimpleNamespace(unregister_broker=unregister)
-    world.services.controller = SimpleNamespace(partitions=admin)  # type: ignore[assignment]
-    context = world.context(ApiKey.UNREGISTER_BROKER, 0)
+    fake_broker.services.controller = SimpleNamespace(partitions=admin)  # type: ignore[assignment]
+    context = fake_broker.context(ApiKey.UNREGISTER_BROKER, 0)
     reply = asyncio.run(
-        unregister_broker.handle(world.services, context, UnregisterBrokerRequest(3))
+        unregister_broker.handle(fake_broker.services, context, UnregisterBrokerRequest(3))
     )
     assert (reply.error_code, reply.error_message) == (code, message)
     assert asked == [3]

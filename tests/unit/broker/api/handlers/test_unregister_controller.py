@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -10,9 +10,7 @@ from broker.api.handlers import unregister_controller
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.unregister_controller_request import UnregisterControllerRequest
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 
 @pytest.mark.parametrize(
@@ -24,7 +22,7 @@ if TYPE_CHECKING:
     ],
 )
 def test_the_active_controller_decides_from_level_26_on(
-    world: World, level: int, node_id: int, code: ErrorCode
+    fake_broker: FakeBroker, level: int, node_id: int, code: ErrorCode
 ) -> None:
     asked = []
 
@@ -33,10 +31,10 @@ def test_the_active_controller_decides_from_level_26_on(
         if node_id != 3:
             raise ProtocolError(ErrorCode.CONTROLLER_ID_NOT_REGISTERED, "unknown")
 
-    world.state.features["metadata.version"] = level
-    world.services.controller.voters = cast(Any, SimpleNamespace(unregister=unregister))
-    context = world.context(ApiKey.UNREGISTER_CONTROLLER, 0)
+    fake_broker.state.features["metadata.version"] = level
+    fake_broker.services.controller.voters = cast(Any, SimpleNamespace(unregister=unregister))
+    context = fake_broker.context(ApiKey.UNREGISTER_CONTROLLER, 0)
     request = UnregisterControllerRequest(node_id)
-    response = asyncio.run(unregister_controller.handle(world.services, context, request))
+    response = asyncio.run(unregister_controller.handle(fake_broker.services, context, request))
     assert (response.error_code, bool(response.error_message)) == (code, bool(code))
     assert asked == ([node_id] if level == 26 else [])

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 from scramp import ScramClient
@@ -21,9 +21,7 @@ from ottla.protocol.messages.describe_user_scram_credentials_request import (
 )
 from tests.support.deciding_controller import DecidingController
 from tests.support.dispatched import ask
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
+from tests.support.fake_broker import FakeBroker
 
 SHA_256, SHA_512 = ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512
 SALT = b"0123456789abcdef"
@@ -37,31 +35,31 @@ def upsertion(
 
 
 @pytest.fixture
-def controller(world: World) -> DecidingController:
+def controller(fake_broker: FakeBroker) -> DecidingController:
     controller = DecidingController()
-    world.services.controller.users = UserAdmin(cast(Any, controller), controller.cache)
-    world.services.metadata = controller.cache
+    fake_broker.services.controller.users = UserAdmin(cast(Any, controller), controller.cache)
+    fake_broker.services.metadata = controller.cache
     return controller
 
 
 def alter(
-    world: World,
+    fake_broker: FakeBroker,
     *upsertions: ScramCredentialUpsertion,
     deletions: tuple[tuple[str, int], ...] = (),
 ) -> dict[str, int]:
     request = AlterUserScramCredentialsRequest(
         [ScramCredentialDeletion(*one) for one in deletions], list(upsertions)
     )
-    results = ask(world.services, ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, request).results
+    results = ask(fake_broker.services, ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, request).results
     assert all(bool(one.error_message) == bool(one.error_code) for one in results)
     return {one.user: one.error_code for one in results}
 
 
-def described(world: World, names: list[str] | None) -> dict[str, Any]:
+def described(fake_broker: FakeBroker, names: list[str] | None) -> dict[str, Any]:
     request = DescribeUserScramCredentialsRequest(
         None if names is None else [UserName(name) for name in names]
     )
-    response = ask(world.services, ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, 0, request)
+    response = ask(fake_broker.services, ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, 0, request)
     assert (response.error_code, response.error_message) == (0, None)
     assert all(bool(one.error_message) == bool(one.error_code) for one in response.results)
     return {
@@ -97,25 +95,25 @@ def logs_in(controller: DecidingController, user: str, password: str, mechanism:
 
 @pytest.mark.parametrize("mechanism", [SHA_256, SHA_512])
 def test_the_stored_credential_accepts_the_password_and_no_other(
-    world: World, controller: DecidingController, mechanism: int
+    fake_broker: FakeBroker, controller: DecidingController, mechanism: int
 ) -> None:
-    assert alter(world, upsertion("anna", mechanism)) == {"anna": 0}
+    assert alter(fake_broker, upsertion("anna", mechanism)) == {"anna": 0}
     assert logs_in(controller, "anna", "secret", mechanism)
     assert not logs_in(controller, "anna", "Secret", mechanism)
-    assert alter(world, upsertion("anna", mechanism, "changed")) == {"anna": 0}
+    assert alter(fake_broker, upsertion("anna", mechanism, "changed")) == {"anna": 0}
     assert not logs_in(controller, "anna", "secret", mechanism)
     assert logs_in(controller, "anna", "changed", mechanism)
 
 
 def test_users_are_described_without_salt_and_keys(
-    world: World, controller: DecidingController
+    fake_broker: FakeBroker, controller: DecidingController
 ) -> None:
-    assert described(world, None) == {}
-    alter(world, upsertion("ben", SHA_512, iterations=8192), upsertion("anna"))
-    alter(world, upsertion("anna", SHA_512))
+    assert described(fake_broker, None) == {}
+    alter(fake_broker, upsertion("ben", SHA_512, iterations=8192), upsertion("anna"))
+    alter(fake_broker, upsertion("anna", SHA_512))
     anna, ben = {SHA_256: 4096, SHA_512: 4096}, {SHA_512: 8192}
-    assert described(world, None) == described(world, []) == {"anna": anna, "ben": ben}
-    assert described(world, ["ben", "nobody", "anna", "anna"]) == {
+    assert described(fake_broker, None) == described(fake_broker, []) == {"anna": anna, "ben": ben}
+    assert described(fake_broker, ["ben", "nobody", "anna", "anna"]) == {
         "ben": ben,
         "nobody": ErrorCode.RESOURCE_NOT_FOUND,
         "anna": ErrorCode.DUPLICATE_RESOURCE,
@@ -124,12 +122,12 @@ def test_users_are_described_without_salt_and_keys(
 
 @pytest.mark.parametrize("repeat", [False, True])
 def test_each_user_has_its_own_result(
-    world: World, controller: DecidingController, repeat: bool
+    fake_broker: FakeBroker, controller: DecidingController, repeat: bool
 ) -> None:
     controller.repeat = repeat
     without_password = ScramCredentialUpsertion("carl", SHA_256, 4096, SALT, b"")
     assert alter(
-        world,
+        fake_broker,
         upsertion("anna"),
         upsertion("ben", 3),
         without_password,
@@ -141,36 +139,36 @@ def test_each_user_has_its_own_result(
         "dora": 0 if repeat else ErrorCode.RESOURCE_NOT_FOUND,
         "emil": ErrorCode.UNSUPPORTED_SASL_MECHANISM,
     }
-    assert described(world, None) == {"anna": {SHA_256: 4096}}
+    assert described(fake_broker, None) == {"anna": {SHA_256: 4096}}
 
 
 def test_a_removal_whose_response_was_lost_succeeds(
-    world: World, controller: DecidingController
+    fake_broker: FakeBroker, controller: DecidingController
 ) -> None:
-    alter(world, upsertion("anna"), upsertion("ben"))
+    alter(fake_broker, upsertion("anna"), upsertion("ben"))
     controller.repeat = True
     change = upsertion("ben", SHA_512)
-    assert alter(world, change, deletions=(("anna", SHA_256), ("ben", SHA_256))) == {
+    assert alter(fake_broker, change, deletions=(("anna", SHA_256), ("ben", SHA_256))) == {
         "anna": 0,
         "ben": 0,
     }
-    assert described(world, None) == {"ben": {SHA_512: 4096}}
+    assert described(fake_broker, None) == {"ben": {SHA_512: 4096}}
 
 
 def test_a_change_that_never_applied_does_not_succeed_when_it_is_repeated(
-    world: World, controller: DecidingController
+    fake_broker: FakeBroker, controller: DecidingController
 ) -> None:
     controller.repeat = True
     missing = ("anna", SHA_256)
-    assert alter(world, upsertion("anna", SHA_512), deletions=(missing,)) == {
+    assert alter(fake_broker, upsertion("anna", SHA_512), deletions=(missing,)) == {
         "anna": ErrorCode.RESOURCE_NOT_FOUND
     }
 
 
 def test_a_request_for_too_many_users_fails_for_each(
-    world: World, controller: DecidingController
+    fake_broker: FakeBroker, controller: DecidingController
 ) -> None:
     deletions = tuple((f"user-{number}", SHA_256) for number in range(10_001))
-    results = alter(world, deletions=deletions)
+    results = alter(fake_broker, deletions=deletions)
     assert len(results) == 10_001
     assert set(results.values()) == {ErrorCode.POLICY_VIOLATION}

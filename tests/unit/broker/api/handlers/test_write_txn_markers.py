@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
@@ -17,16 +17,15 @@ from ottla.protocol.messages.write_txn_markers_request import (
     WriteTxnMarkersRequest,
 )
 from ottla.protocol.messages.write_txn_markers_response import WriteTxnMarkersResponse
-
-if TYPE_CHECKING:
-    from tests.unit.broker.api.handlers.conftest import World
-
+from tests.support.fake_broker import FakeBroker
 
 CODES = (ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.NONE)
 
 
 @pytest.mark.parametrize(("version", "is_bumped"), [(1, False), (2, True)])
-def test_every_marker_is_written_where_it_says(world: World, version: int, is_bumped: bool) -> None:
+def test_every_marker_is_written_where_it_says(
+    fake_broker: FakeBroker, version: int, is_bumped: bool
+) -> None:
     written: list[tuple[TransactionMarker, list[TopicPartition]]] = []
 
     class Writer:
@@ -38,12 +37,12 @@ def test_every_marker_is_written_where_it_says(world: World, version: int, is_bu
                 p: ErrorCode.NONE if p[1] else ErrorCode.INVALID_PRODUCER_EPOCH for p in partitions
             }
 
-    world.services.markers = cast(Any, Writer())
+    fake_broker.services.markers = cast(Any, Writer())
     topics = [WritableTxnMarkerTopic("t", [0, 1])]
     request = WriteTxnMarkersRequest([WritableTxnMarker(7, 2, False, topics, 5, 2)])
     sent = WriteTxnMarkersRequest.decode(request.encode(version), version)
-    context = world.context(ApiKey.WRITE_TXN_MARKERS, version)
-    reply = asyncio.run(write_txn_markers.handle(world.services, context, sent))
+    context = fake_broker.context(ApiKey.WRITE_TXN_MARKERS, version)
+    reply = asyncio.run(write_txn_markers.handle(fake_broker.services, context, sent))
     reply = WriteTxnMarkersResponse.decode(reply.encode(version), version)
     marker = TransactionMarker(7, 2, 5, is_commit=False, is_bumped=is_bumped)
     assert written == [(marker, [("t", 0), ("t", 1)])]

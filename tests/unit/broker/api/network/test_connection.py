@@ -6,104 +6,20 @@ from __future__ import annotations
 import asyncio
 import struct
 from collections.abc import Callable, Coroutine
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
-from broker.api.handlers.services import BrokerServices
-from broker.api.handlers.spec import CloseConnection, HandlerSpec
-from broker.api.network.client_log import ClientLog
-from broker.api.network.connection import Connection
-from broker.api.network.dispatch import Dispatcher
+from broker.api.handlers.spec import CloseConnection
 from broker.api.network.framing import TURN_BYTES
-from broker.api.network.limits import BufferPool, NetworkLimits, NodeAccount
 from broker.api.quotas.table import Client, QuotaKind
-from broker.api.security.authorizer import AllowAll
 from broker.common.direct_future import DirectFuture
-from broker.common.measures import ErrorCounts
-from ottla.core.clock import ManualClock
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
 from ottla.protocol.messages.heartbeat_response import HeartbeatResponse
 from storage.time_slicing import TURN_MS
-from tests.support.transport import FakeTransport
-
-SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
-
-
-class FakeHost:
-    def __init__(
-        self, handler: Callable[..., Any], limits: NetworkLimits, quotas: FakeQuotas | None
-    ) -> None:
-        self.limits = limits
-        self.dispatcher = Dispatcher(
-            [HandlerSpec(ApiKey.HEARTBEAT, 0, 4, handler, access=())], SERVICES, cast(Any, quotas)
-        )
-        self.pool = BufferPool(4)
-        self.account = NodeAccount(limits.node_requests_max, limits.node_bytes_max)
-        self.guests = NodeAccount(limits.node_requests_max, limits.guest_bytes_max)
-        self.clock = ManualClock()
-        self.executor = ThreadPoolExecutor(1)
-        self.client_log = ClientLog(self.clock)
-        self.refusal: str | None = None
-        self.forgotten: list[str] = []
-
-    def admit(self, connection: Connection, address: str) -> str | None:
-        return self.refusal
-
-    def admits(self, principal: str) -> bool:
-        return True
-
-    def assign(self, connection: Connection, owner: str) -> None:
-        pass
-
-    def forget(self, connection: Connection, address: str) -> None:
-        self.forgotten.append(address)
-
-    def start_task(self, reply: Coroutine[Any, Any, Any]) -> asyncio.Future[Any] | None:
-        reply.close()
-        return None
-
-
-class Fixture:
-    """A connection; `handler` gets the number of each heartbeat."""
-
-    def __init__(
-        self, handler: Callable[[int], Any], quotas: FakeQuotas | None = None, **limits: int
-    ) -> None:
-        self.host = FakeHost(
-            lambda services, context, asked: handler(asked.generation_id),
-            replace(NetworkLimits(), **limits),
-            quotas,
-        )
-        self.transport = FakeTransport()
-        self.connection = Connection(self.host, "CLIENTS", "c-1")
-
-    def connect(self) -> Fixture:
-        self.connection.connection_made(self.transport)
-        return self
-
-    def feed(self, data: bytes) -> None:
-        while data:
-            space = self.connection.get_buffer(-1)
-            count = min(len(space), len(data))
-            space[:count] = data[:count]
-            self.connection.buffer_updated(count)
-            data = data[count:]
-
-    @property
-    def responded(self) -> list[int]:
-        """Correlation ids of what was written."""
-        numbers = []
-        data = b"".join(self.transport.written)
-        while data:
-            size, number = struct.unpack_from(">ii", data)
-            numbers.append(number)
-            data = data[4 + size :]
-        return numbers
+from tests.support.waiting import async_wait_until
+from tests.unit.broker.api.network.connection_fakes import FakeQuotas, Fixture
 
 
 def heartbeat(number: int, client_id: bytes | None = None) -> bytes:
@@ -292,21 +208,6 @@ def test_a_coroutine_while_the_server_closes_ends_the_connection() -> None:
     run(test)
 
 
-class FakeQuotas:
-    """Every produce or request of a client costs a pause."""
-
-    def __init__(self, kind: QuotaKind, throttle_ms: int) -> None:
-        self.kinds = frozenset({kind})
-        self.throttle_ms = throttle_ms
-        self.charged: list[Client] = []
-
-    def charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
-        assert kind in self.kinds
-        assert amount > 0
-        self.charged.append(client)
-        return self.throttle_ms
-
-
 def test_a_client_over_its_quota_is_told_at_once_and_not_served_for_a_while() -> None:
     async def test() -> None:
         served: list[int] = []
@@ -326,11 +227,7 @@ def test_a_client_over_its_quota_is_told_at_once_and_not_served_for_a_while() ->
         assert HeartbeatResponse.decode(reply, 4, 9).throttle_time_ms == 20
         assert not f.transport.is_reading_
         quotas.throttle_ms = 0
-        for _ in range(100_000):
-            if len(f.responded) == 2:
-                break
-            await asyncio.sleep(0)
-        assert len(f.responded) == 2
+        await async_wait_until(lambda: len(f.responded) == 2)
         assert loop.time() - begun_s >= 0.02
         assert f.transport.is_reading_
         assert quotas.charged == [Client("ANONYMOUS", "")] * 2

@@ -14,6 +14,7 @@ from broker.api.security.authorizer import AllowAll
 from broker.common.measures import ErrorCounts
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.heartbeat_response import HeartbeatResponse
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 HOST = "127.0.0.1"
 HEARTBEAT = b"\0\0\0\x12\0\x0c\0\0\0\0\0\x01\xff\xff\0\0\0\0\0\0\0\0"
@@ -37,8 +38,7 @@ def test_a_held_connection_gets_no_response_and_is_closed_after_its_time() -> No
         server.connection_delay_ms = delay_ms
         await server.start()
         running = asyncio.ensure_future(server.run())
-        while not server.is_serving:  # noqa: ASYNC110
-            await asyncio.sleep(0)
+        await async_wait_until(lambda: server.is_serving, pause_seconds=0)
         responses = []
         for _ in range(2):
             reader, writer = await asyncio.open_connection(HOST, server.ports["CLIENTS"])
@@ -56,7 +56,7 @@ def test_a_held_connection_gets_no_response_and_is_closed_after_its_time() -> No
         assert server.connection_count == 0
 
     async def bounded() -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(SECONDS_MAX):
             await test()
 
     asyncio.run(bounded())

@@ -19,6 +19,7 @@ from broker.common.measures import ErrorCounts
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ConfigError
 from ottla.core.problems import ProblemKind
+from tests.support.waiting import SECONDS_MAX
 
 SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
 
@@ -217,7 +218,7 @@ def test_a_drain_ends_at_the_shorter_bound(limit_ms: int, drain_ms: int | None) 
         node, _ = server(drain_ms_max=limit_ms)
         waiting = FakeConnection()
         node.admit(cast(Connection, waiting), "1.2.3.4")
-        async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+        async with asyncio.timeout(SECONDS_MAX), asyncio.TaskGroup() as group:
             group.create_task(node.run())
             await asyncio.sleep(0)
             await node.close(drain_ms)

@@ -4,6 +4,7 @@ import asyncio
 from typing import Any
 
 from broker.api.network.limits import Mute
+from tests.support.waiting import SECONDS_MAX
 
 
 class FakeLoop:
@@ -65,7 +66,7 @@ def test_it_runs_on_a_real_loop() -> None:
         over = asyncio.Event()
         mute = Mute(asyncio.get_running_loop(), over.set)
         mute.extend(1)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             await over.wait()
         assert not mute.is_on
 

@@ -27,9 +27,10 @@ from ottla.protocol.messages.produce_request import (
 )
 from ottla.protocol.messages.produce_response import ProduceResponse
 from tests.support.disk import hold_writes, write
+from tests.support.fake_broker import FakeBroker
 from tests.support.turns.measuring import frame_of
-from tests.unit.broker.api.handlers.conftest import World
-from tests.unit.broker.api.network.test_connection import FakeQuotas, Fixture
+from tests.support.waiting import SECONDS_MAX
+from tests.unit.broker.api.network.connection_fakes import FakeQuotas, Fixture
 from tests.unit.broker.replication.replication_support import Host, batch_of, lead
 
 TOPIC_ID = b"t".ljust(16, b".")
@@ -53,12 +54,12 @@ class Broker(Fixture):
 
     def __init__(self, *, is_short=True, quotas=None, authorizer=None, **partition) -> None:
         super().__init__(print)
-        world, self.disks = World(), Host()
-        world.add_topic("t")
+        fake_broker, self.disks = FakeBroker(), Host()
+        fake_broker.add_topic("t")
         self.partition = self.disks.partition(**{"replicas": (1,), **partition})
         self.partition.topic, self.partition.topic_id = "t", TOPIC_ID
-        world.partitions["t", 0] = world.partitions[TOPIC_ID, 0] = self.partition
-        self.log, self.services = hold_writes(self.partition.usable_log), world.services
+        fake_broker.partitions["t", 0] = fake_broker.partitions[TOPIC_ID, 0] = self.partition
+        self.log, self.services = hold_writes(self.partition.usable_log), fake_broker.services
         self.services.authorizer = authorizer or self.services.authorizer
         spec = produce.HANDLER if is_short else replace(produce.HANDLER)
         self.host.dispatcher = Dispatcher([spec], self.services, quotas)
@@ -185,7 +186,7 @@ async def test_refusals_do_not_overtake_a_response_that_waits() -> None:
 async def test_only_acks_all_waits_for_a_follower_and_times_out() -> None:
     broker = Broker(replicas=(1, 2))
     broker.feed(request(acks=1) + request(timeout_ms=1))
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(SECONDS_MAX):
         while len(broker.codes()) < 2:
             await broker.write()
     assert (broker.codes(), broker.waits()) == ([0, ErrorCode.REQUEST_TIMED_OUT], (0, 0, 0))

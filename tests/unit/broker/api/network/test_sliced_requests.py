@@ -28,6 +28,7 @@ from storage.time_slicing import paced
 from tests.support.authorizer import Refusing
 from tests.support.in_loop import in_loop, turns
 from tests.support.turns.measuring import Response, frame_of
+from tests.support.waiting import SECONDS_MAX
 
 KEY = ApiKey.METADATA
 MANY = 1_000
@@ -87,7 +88,7 @@ async def connected(handle: Any, quotas: Any = None, **parts: Any) -> AsyncItera
     await asyncio.sleep(0)
     client = Client(*await asyncio.open_connection("127.0.0.1", server.ports["L"]))
     try:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(SECONDS_MAX):
             yield client
     finally:
         client.writer.close()

@@ -35,7 +35,7 @@ def session(principal: str = "User:ann", host: str = "10.0.0.1", groups=()) -> S
     return found
 
 
-class World:
+class AuthorizingBroker:
     def __init__(self) -> None:
         self.cache = MetadataCache()
         self.authorizer = AclAuthorizer(self.cache)
@@ -51,29 +51,29 @@ class World:
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
+def broker() -> AuthorizingBroker:
+    return AuthorizingBroker()
 
 
-def test_tokens_of_one_user_share_no_decisions_if_their_groups_differ(world):
-    world.apply(AclAdded(TO_STAFF), AclAdded(replace(DENIED, principal="Group:interns")))
+def test_tokens_of_one_user_share_no_decisions_if_their_groups_differ(broker):
+    broker.apply(AclAdded(TO_STAFF), AclAdded(replace(DENIED, principal="Group:interns")))
     sessions = [session(groups=one) for one in (["staff"], [], ["staff", "interns"], ["Staff"])]
-    for ask in (world.may_read, world.may_read_any):
+    for ask in (broker.may_read, broker.may_read_any):
         assert [ask(one) for one in sessions] == [True, False, False, False]
-    assert not world.may_read(session("User:staff"))
+    assert not broker.may_read(session("User:staff"))
 
 
-def test_a_new_token_replaces_the_groups_of_a_connection(world):
-    world.apply(AclAdded(TO_STAFF))
+def test_a_new_token_replaces_the_groups_of_a_connection(broker):
+    broker.apply(AclAdded(TO_STAFF))
     ann = session()
     for groups in (["staff"], [], ["staff"], ["other"]):
         ann.authenticate("User:ann", "OAUTHBEARER", None, groups=frozenset(groups))
-        assert world.may_read(ann) == ("staff" in groups)
+        assert broker.may_read(ann) == ("staff" in groups)
 
 
 @pytest.mark.parametrize("by_snapshot", [False, True])
-def test_assigned_groups_count_at_once_together_with_those_of_the_token(world, by_snapshot):
-    world.apply(AclAdded(TO_STAFF), AclAdded(replace(DENIED, principal="Group:interns")))
+def test_assigned_groups_count_at_once_together_with_those_of_the_token(broker, by_snapshot):
+    broker.apply(AclAdded(TO_STAFF), AclAdded(replace(DENIED, principal="Group:interns")))
     plain, with_token = session(), session(groups=["staff"])
     for groups, expected in [
         (["staff"], [True, True]),
@@ -82,23 +82,23 @@ def test_assigned_groups_count_at_once_together_with_those_of_the_token(world, b
     ]:
         account = Account("User:ann", frozenset(groups))
         if by_snapshot:
-            state = world.cache.state.copy()
+            state = broker.cache.state.copy()
             state.replay(account)
-            world.cache.install(state, world.cache.offset + 1, 1)
+            broker.cache.install(state, broker.cache.offset + 1, 1)
         else:
-            world.apply(account)
-        assert [world.may_read(plain), world.may_read(with_token)] == expected
+            broker.apply(account)
+        assert [broker.may_read(plain), broker.may_read(with_token)] == expected
 
 
-def test_a_group_can_be_a_super_user_from_the_start(world):
-    world.apply(Account("User:ann", frozenset({"ops"})), AclAdded(DENIED))
-    authorizer = AclAuthorizer(world.cache, super_users=["Group:ops"])
+def test_a_group_can_be_a_super_user_from_the_start(broker):
+    broker.apply(Account("User:ann", frozenset({"ops"})), AclAdded(DENIED))
+    authorizer = AclAuthorizer(broker.cache, super_users=["Group:ops"])
     asked = (Operation.READ, ResourceType.TOPIC, "orders")
     assert authorizer.decide(session(), *asked) == Decision(True, Rule.SUPER_USER, group="ops")
     assert not authorizer.allows(session("User:ops"), *asked)
 
 
-def test_every_change_of_the_entries_counts_at_once(world: World) -> None:
+def test_every_change_of_the_entries_counts_at_once(broker: AuthorizingBroker) -> None:
     ann = session()
     for records, allowed in [
         ((), False),
@@ -108,24 +108,24 @@ def test_every_change_of_the_entries_counts_at_once(world: World) -> None:
         ((AclRemoved(ORDERS), AclAdded(ORDERS), AclRemoved(ORDERS)), False),
         ((AclAdded(ORDERS),), True),
     ]:
-        world.apply(*records)
-        assert world.may_read(ann) == allowed
-        assert world.may_read_any(ann) == allowed
-    decision = world.authorizer.decide(ann, Operation.READ, ResourceType.TOPIC, "orders")
+        broker.apply(*records)
+        assert broker.may_read(ann) == allowed
+        assert broker.may_read_any(ann) == allowed
+    decision = broker.authorizer.decide(ann, Operation.READ, ResourceType.TOPIC, "orders")
     assert decision == Decision(True, Rule.ENTRY, ORDERS)
 
 
-def test_a_snapshot_replaces_all_entries(world: World) -> None:
+def test_a_snapshot_replaces_all_entries(broker: AuthorizingBroker) -> None:
     ann = session()
-    world.apply(AclAdded(ORDERS))
-    assert world.may_read(ann)
+    broker.apply(AclAdded(ORDERS))
+    assert broker.may_read(ann)
     state = ClusterState()
     state.replay(AclAdded(replace(ORDERS, name="bills")))
-    world.cache.install(state, 10, 1)
-    assert not world.may_read(ann)
-    assert world.may_read(ann, "bills")
-    world.apply(AclRemoved(replace(ORDERS, name="bills")))
-    assert not world.may_read(ann, "bills")
+    broker.cache.install(state, 10, 1)
+    assert not broker.may_read(ann)
+    assert broker.may_read(ann, "bills")
+    broker.apply(AclRemoved(replace(ORDERS, name="bills")))
+    assert not broker.may_read(ann, "bills")
 
 
 def test_entries_that_were_there_before_the_authorizer_count() -> None:
@@ -135,30 +135,30 @@ def test_entries_that_were_there_before_the_authorizer_count() -> None:
     assert authorizer.allows(session(), Operation.READ, ResourceType.TOPIC, "orders")
 
 
-def test_a_session_with_another_principal_has_its_rights(world: World) -> None:
-    world.apply(AclAdded(ORDERS))
+def test_a_session_with_another_principal_has_its_rights(broker: AuthorizingBroker) -> None:
+    broker.apply(AclAdded(ORDERS))
     client = session()
-    assert world.may_read(client)
+    assert broker.may_read(client)
     client.authenticate("User:bob", "PLAIN", None)
-    assert not world.may_read(client)
+    assert not broker.may_read(client)
 
 
-def test_decisions_depend_on_the_address(world: World) -> None:
-    world.apply(AclAdded(replace(ORDERS, host="10.0.0.0/24")))
-    assert world.may_read(session())
-    assert not world.may_read(session(host="10.0.1.1"))
+def test_decisions_depend_on_the_address(broker: AuthorizingBroker) -> None:
+    broker.apply(AclAdded(replace(ORDERS, host="10.0.0.0/24")))
+    assert broker.may_read(session())
+    assert not broker.may_read(session(host="10.0.1.1"))
 
 
 def test_the_number_of_remembered_decisions_is_limited(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    broker: AuthorizingBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "DECISIONS_MAX", 10)
     clients = [session(host=f"10.0.0.{index}") for index in range(3)]
     for index in range(40):
-        world.may_read(clients[index % 3], f"topic-{index}")
+        broker.may_read(clients[index % 3], f"topic-{index}")
         assert sum(map(remembered, clients)) <= 10
     before = remembered(clients[0])
-    world.may_read(clients[0], "x" * 256)
+    broker.may_read(clients[0], "x" * 256)
     assert remembered(clients[0]) == before
 
 
@@ -169,13 +169,13 @@ def remembered(client: Session) -> int:
     return sum(map(len, names))
 
 
-def test_closed_connections_leave_nothing_behind(world: World) -> None:
+def test_closed_connections_leave_nothing_behind(broker: AuthorizingBroker) -> None:
     client = session()
-    world.may_read(client)
-    assert len(world.authorizer._rights) == 1
+    broker.may_read(client)
+    assert len(broker.authorizer._rights) == 1
     del client
     gc.collect()
-    assert len(world.authorizer._rights) == 0
+    assert len(broker.authorizer._rights) == 0
 
 
 def test_super_users_and_resources_without_entries() -> None:
@@ -186,9 +186,9 @@ def test_super_users_and_resources_without_entries() -> None:
     assert AclAuthorizer(MetadataCache(), allow_if_no_acl=True).allows(session(), *alter)
 
 
-def test_authorized_operations_are_those_that_entries_allow(world: World) -> None:
-    world.apply(AclAdded(ORDERS))
-    found = authorized_operations(world.authorizer, session(), ResourceType.TOPIC, "orders")
+def test_authorized_operations_are_those_that_entries_allow(broker: AuthorizingBroker) -> None:
+    broker.apply(AclAdded(ORDERS))
+    found = authorized_operations(broker.authorizer, session(), ResourceType.TOPIC, "orders")
     assert found == 1 << Operation.READ | 1 << Operation.DESCRIBE
 
 

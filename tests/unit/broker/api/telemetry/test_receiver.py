@@ -32,7 +32,7 @@ BYTES_MAX = 4_096
 NAME = "org.apache.kafka.a"
 
 
-class World:
+class TelemetryBroker:
     def __init__(self) -> None:
         self.clock = ManualClock()
         self.configs: dict[tuple[str, str], dict[str, str]] = {}
@@ -75,32 +75,32 @@ class World:
 
 
 def test_a_client_that_holds_the_apis_after_the_last_subscription_is_told_to_send_nothing() -> None:
-    world = World()
-    told = world.get()
-    assert world.receiver.instances.has_subscriptions
-    del world.configs["client-metrics", "s"]
-    world.listeners[0](MetadataDelta(configs={("client-metrics", "s")}))
-    assert not world.receiver.instances.has_subscriptions
-    code = world.push(
+    broker = TelemetryBroker()
+    told = broker.get()
+    assert broker.receiver.instances.has_subscriptions
+    del broker.configs["client-metrics", "s"]
+    broker.listeners[0](MetadataDelta(configs={("client-metrics", "s")}))
+    assert not broker.receiver.instances.has_subscriptions
+    code = broker.push(
         client_instance_id=told.client_instance_id,
         subscription_id=told.subscription_id,
         metrics=payload([gauge(NAME, 1)]),
     )
     assert code is ErrorCode.UNKNOWN_SUBSCRIPTION_ID
-    again = world.get(told.client_instance_id)
+    again = broker.get(told.client_instance_id)
     assert (again.error_code, again.requested_metrics) == (0, [])
     assert again.push_interval_ms > 0
 
 
 def test_a_subscription_without_metrics_asks_for_nothing() -> None:
-    world = World()
-    world.subscribe(**{"interval.ms": "1000"})
-    assert not world.receiver.instances.has_subscriptions
+    broker = TelemetryBroker()
+    broker.subscribe(**{"interval.ms": "1000"})
+    assert not broker.receiver.instances.has_subscriptions
 
 
 def test_a_client_is_told_what_to_send_and_is_shown() -> None:
-    world = World()
-    told = world.get()
+    broker = TelemetryBroker()
+    told = broker.get()
     assert told.client_instance_id != NIL_UUID
     assert told.requested_metrics == ["org.apache.kafka."]
     assert (told.push_interval_ms, told.telemetry_max_bytes) == (1_000, BYTES_MAX)
@@ -112,13 +112,13 @@ def test_a_client_is_told_what_to_send_and_is_shown() -> None:
         "compression_type": 4,
         "metrics": compress(payload([gauge(NAME, 3), gauge("x", 1)]), Compression.ZSTD),
     }
-    assert world.push(**sent) is ErrorCode.NONE
-    assert (len(world.receiver.series), world.receiver.points_left_out) == (1, 1)
-    assert world.push(**sent) is ErrorCode.THROTTLING_QUOTA_EXCEEDED
-    world.clock.advance(1_000)
-    assert world.push(**sent | {"terminating": True}) is ErrorCode.NONE
-    assert world.push(**sent) is ErrorCode.INVALID_REQUEST
-    assert world.receiver.pushes == {
+    assert broker.push(**sent) is ErrorCode.NONE
+    assert (len(broker.receiver.series), broker.receiver.points_left_out) == (1, 1)
+    assert broker.push(**sent) is ErrorCode.THROTTLING_QUOTA_EXCEEDED
+    broker.clock.advance(1_000)
+    assert broker.push(**sent | {"terminating": True}) is ErrorCode.NONE
+    assert broker.push(**sent) is ErrorCode.INVALID_REQUEST
+    assert broker.receiver.pushes == {
         ErrorCode.NONE: 2,
         ErrorCode.THROTTLING_QUOTA_EXCEEDED: 1,
         ErrorCode.INVALID_REQUEST: 1,
@@ -126,9 +126,9 @@ def test_a_client_is_told_what_to_send_and_is_shown() -> None:
 
 
 def test_without_a_subscription_a_client_asks_again_after_a_long_time() -> None:
-    world = World()
-    world.subscribe()
-    told = world.get()
+    broker = TelemetryBroker()
+    broker.subscribe()
+    told = broker.get()
     assert (told.requested_metrics, told.push_interval_ms) == ([], 300_000)
 
 
@@ -142,9 +142,9 @@ def test_without_a_subscription_a_client_asks_again_after_a_long_time() -> None:
     ],
 )
 def test_clients_are_told_apart(match: str, is_asked: bool) -> None:
-    world = World()
-    world.subscribe(metrics="*", match=match)
-    assert world.get().requested_metrics == (["*"] if is_asked else [])
+    broker = TelemetryBroker()
+    broker.subscribe(metrics="*", match=match)
+    assert broker.get().requested_metrics == (["*"] if is_asked else [])
 
 
 @pytest.mark.parametrize(
@@ -165,30 +165,30 @@ def test_clients_are_told_apart(match: str, is_asked: bool) -> None:
     ],
 )
 def test_what_is_wrong_is_told(fields: dict[str, Any], code: ErrorCode) -> None:
-    world = World()
-    told = world.get()
+    broker = TelemetryBroker()
+    told = broker.get()
     sent = {
         "client_instance_id": told.client_instance_id,
         "subscription_id": told.subscription_id,
         "metrics": payload([gauge(NAME, 3)]),
     }
-    assert world.push(**sent | fields) is code
-    assert len(world.receiver.series) == 0
-    assert world.receiver.pushes == {code: 1}
+    assert broker.push(**sent | fields) is code
+    assert len(broker.receiver.series) == 0
+    assert broker.receiver.pushes == {code: 1}
 
 
 def test_after_a_change_a_client_asks_again_and_goes_on() -> None:
-    world = World()
-    told = world.get()
+    broker = TelemetryBroker()
+    told = broker.get()
     sent = {"client_instance_id": told.client_instance_id, "metrics": payload([gauge(NAME, 3)])}
-    world.subscribe(metrics="*", **{"interval.ms": "1000"})
+    broker.subscribe(metrics="*", **{"interval.ms": "1000"})
     assert (
-        world.push(subscription_id=told.subscription_id, **sent)
+        broker.push(subscription_id=told.subscription_id, **sent)
         is ErrorCode.UNKNOWN_SUBSCRIPTION_ID
     )
-    again = world.get(told.client_instance_id)
+    again = broker.get(told.client_instance_id)
     assert again.requested_metrics == ["*"]
-    assert world.push(subscription_id=again.subscription_id, **sent) is ErrorCode.NONE
+    assert broker.push(subscription_id=again.subscription_id, **sent) is ErrorCode.NONE
 
 
 def test_it_is_offered_only_by_a_node_that_shows_metrics() -> None:

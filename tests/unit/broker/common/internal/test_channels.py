@@ -75,6 +75,7 @@ async def test_a_broker_that_returned_has_a_new_channel_and_calls_on_the_old_one
 
 @in_loop
 async def test_a_channel_that_cannot_connect_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "RENEWAL_SECONDS", 3_600)
     (port,) = free_ports(1)
     async with channels_to(registration(port)) as (channels, _):
         first = await channels.maybe_to(2)

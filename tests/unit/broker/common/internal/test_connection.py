@@ -15,6 +15,8 @@ from broker.common.internal.messages import PREFIX
 from broker.common.internal.status import Headers, request_headers, response_headers, trailers
 from broker.common.internal.stream import Http2Stream, StreamClosed
 from tests.support.in_loop import in_loop, turns
+from tests.support.virtual_time import on_virtual_time
+from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.common.internal.wire import Wire, connect
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -94,7 +96,7 @@ async def test_messages_of_any_size_in_any_pieces(piece_max: int) -> None:
             await stream.write(message)
 
     sending = [asyncio.ensure_future(send(end)) for end in (caller, called)]
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(SECONDS_MAX):
         for message in messages:
             assert await called.read() == message
             assert await caller.read() == message
@@ -259,7 +261,7 @@ async def test_the_window_of_the_connection_is_kept_and_opened_again(
     await caller.write(bytes(995))
     assert ends.client.send_window == before - 1_000
     assert await called.read() == bytes(995)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(SECONDS_MAX):
         for _ in range(100):
             await caller.write(bytes(9_000))
             assert len(await called.read()) == 9_000
@@ -370,7 +372,7 @@ async def test_data_for_calls_that_are_over_is_dropped() -> None:
     assert await called.read() == b"still here"
 
 
-@in_loop
+@on_virtual_time
 async def test_who_says_nothing_is_not_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "_SETTINGS_SECONDS_MAX", 0.01)
     stranger = Stranger()
@@ -382,7 +384,7 @@ async def test_who_says_nothing_is_not_kept(monkeypatch: pytest.MonkeyPatch) -> 
     assert not polite.wire.is_closing()
 
 
-@in_loop
+@on_virtual_time
 async def test_a_connection_without_calls_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "_IDLE_SECONDS_MAX", 0.05)
     silent = Stranger()

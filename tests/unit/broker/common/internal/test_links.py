@@ -14,6 +14,7 @@ from broker.control.metadata_cache import MetadataCache
 from controller.state import BrokerRegistration
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop, turns
+from tests.support.waiting import SECONDS_MAX
 
 
 async def serve(request: bytes) -> bytes:
@@ -39,7 +40,7 @@ async def linked(
     metadata.apply([two], 1, 1)
     links = Links("Test", 1, "c", metadata, lambda: None)
     try:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(SECONDS_MAX):
             yield links
     finally:
         links.close()

@@ -14,6 +14,7 @@ from broker.common.internal.server import CallContext, GrpcServer
 from broker.common.internal.status import request_headers
 from broker.common.internal.stream import Http2Stream, StreamClosed
 from tests.support.in_loop import in_loop, turns
+from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.common.internal.wire import Wire, connect
 
 
@@ -81,7 +82,7 @@ class Served:
     async def ask(self, method: str, request: bytes = b"text") -> bytes:
         call = self.open(method)
         await call.write(request)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             reply = await call.read()
             with pytest.raises(StreamClosed, match="the peer ended the call"):
                 await call.read()

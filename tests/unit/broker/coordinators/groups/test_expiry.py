@@ -5,7 +5,7 @@ from dataclasses import replace
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import LeavingMember
 from tests.support.group_driver import SETTINGS, GroupDriver, offset
-from tests.unit.broker.coordinators.groups.classic.test_join import subscription
+from tests.unit.broker.coordinators.groups.classic.member_metadata import subscription
 
 HOUR = 3_600_000
 HOURLY = replace(SETTINGS, offsets_retention_minutes=60, offsets_retention_check_interval_ms=1_000)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import Any
 
 import pytest
@@ -17,6 +16,7 @@ from tests.support.group_cluster import GroupCluster, code_of, index_of
 from tests.support.group_driver import GROUP, join_request, offset
 from tests.support.group_handlers import ready_cluster
 from tests.support.in_loop import in_loop, turns
+from tests.support.waiting import attempts
 
 INDEX = index_of(GROUP)
 COMMIT = CommitRequest(GROUP, "", None, -1, (offset(7),))
@@ -27,9 +27,9 @@ def occupy(cluster: GroupCluster) -> asyncio.Event:
     done = asyncio.Event()
 
     def decide(machine: Any, turn: Turn[Any]) -> None:
-        deadline = time.monotonic() + 60
-        while not done.is_set():
-            assert time.monotonic() < deadline
+        for _ in attempts("the end of the step", pause_seconds=0):
+            if done.is_set():
+                break
             pause(FREE_STEPS)
         machine.commit(CommitRequest(GROUP, "", None, -1, (offset(1),)), 0, turn)
 

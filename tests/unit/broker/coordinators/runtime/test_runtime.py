@@ -12,6 +12,7 @@ from ottla.record.build import build_batch
 from tests.support.counting_machine import CountingMachine
 from tests.support.in_loop import in_loop, turns
 from tests.support.memory_partition import MemoryPartition
+from tests.support.waiting import SECONDS_MAX
 
 
 class Fixture:
@@ -202,7 +203,7 @@ async def test_deadlines_are_kept_by_the_running_shell() -> None:
             machine.deadline_ms = turn.moment.now_ms + 10
             machine.parked.append(ticket)
 
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(SECONDS_MAX):
             assert await fixture.runtime.submit(0, set_deadline) == "due"
 
 

@@ -90,7 +90,7 @@ class FakeGate:
         await asyncio.sleep(0)
 
 
-class World:
+class AdmittingLeader:
     def __init__(self, *, verifies: bool = True) -> None:
         self.partition, self.gate = FakePartition(), FakeGate()
         self.admissions = Admissions(self.gate, verifies=verifies)
@@ -106,239 +106,239 @@ class World:
 
 @in_loop
 async def test_an_open_transaction_is_appended_to_at_once() -> None:
-    world = World()
-    world.partition.is_open = True
-    assert world.append(b"1").base_offset == 1
-    assert world.gate.asked == []
+    leader = AdmittingLeader()
+    leader.partition.is_open = True
+    assert leader.append(b"1").base_offset == 1
+    assert leader.gate.asked == []
 
 
 @in_loop
 async def test_the_first_batch_waits_and_later_ones_behind_it_in_order() -> None:
-    world = World()
-    first, second = world.append(b"1"), world.append(b"2")
-    assert world.gate.asked == [("tx", 7, 1, False)]
-    assert world.partition.batches == []
-    await world.gate.response(ErrorCode.NONE)
-    assert world.partition.batches == [b"1", b"2"]
+    leader = AdmittingLeader()
+    first, second = leader.append(b"1"), leader.append(b"2")
+    assert leader.gate.asked == [("tx", 7, 1, False)]
+    assert leader.partition.batches == []
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"1", b"2"]
     assert (first.result().base_offset, second.result().base_offset) == (1, 2)
-    assert world.partition.admissions == set()
+    assert leader.partition.admissions == set()
 
 
 @in_loop
 async def test_what_is_waiting_stays_in_front_even_if_the_transaction_opens_meanwhile() -> None:
-    world = World()
-    world.append(b"1")
-    world.partition.is_open = True
-    world.append(b"2")
-    await world.gate.response(ErrorCode.NONE)
-    assert world.partition.batches == [b"1", b"2"]
+    leader = AdmittingLeader()
+    leader.append(b"1")
+    leader.partition.is_open = True
+    leader.append(b"2")
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"1", b"2"]
 
 
 @in_loop
 async def test_a_marker_meanwhile_invalidates_the_response_and_the_request_is_repeated() -> None:
-    world = World()
-    first, second = world.append(b"1"), world.append(b"2")
+    leader = AdmittingLeader()
+    first, second = leader.append(b"1"), leader.append(b"2")
     for asked in range(1, ATTEMPTS_MAX):
-        world.marker_comes()
-        await world.gate.response(ErrorCode.NONE)
-        assert world.partition.batches == []
-        assert world.gate.asked == [("tx", 7, 1, False)] * (asked + 1)
-    await world.gate.response(ErrorCode.NONE)
-    assert world.partition.batches == [b"1", b"2"]
+        leader.marker_comes()
+        await leader.gate.response(ErrorCode.NONE)
+        assert leader.partition.batches == []
+        assert leader.gate.asked == [("tx", 7, 1, False)] * (asked + 1)
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"1", b"2"]
     assert (first.result().base_offset, second.result().base_offset) == (1, 2)
-    assert world.partition.admissions == set()
+    assert leader.partition.admissions == set()
 
 
 @in_loop
 async def test_what_a_marker_ended_is_refused_by_the_coordinator_that_is_asked_again() -> None:
-    world = World()
-    waiting = world.append(b"1")
-    world.marker_comes()
-    await world.gate.response(ErrorCode.NONE)
-    await world.gate.response(ErrorCode.PRODUCER_FENCED)
-    assert world.partition.batches == []
+    leader = AdmittingLeader()
+    waiting = leader.append(b"1")
+    leader.marker_comes()
+    await leader.gate.response(ErrorCode.NONE)
+    await leader.gate.response(ErrorCode.PRODUCER_FENCED)
+    assert leader.partition.batches == []
     assert waiting.exception().code is ErrorCode.INVALID_PRODUCER_EPOCH
 
 
 @in_loop
 async def test_the_coordinator_is_asked_so_often_and_no_more() -> None:
-    world = World()
-    waiting = world.append(b"1")
+    leader = AdmittingLeader()
+    waiting = leader.append(b"1")
     for _ in range(ATTEMPTS_MAX):
-        world.marker_comes()
-        await world.gate.response(ErrorCode.NONE)
-    assert len(world.gate.asked) == ATTEMPTS_MAX
-    assert world.partition.batches == []
+        leader.marker_comes()
+        await leader.gate.response(ErrorCode.NONE)
+    assert len(leader.gate.asked) == ATTEMPTS_MAX
+    assert leader.partition.batches == []
     assert waiting.exception().code is ErrorCode.CONCURRENT_TRANSACTIONS
-    assert world.partition.admissions == set()
+    assert leader.partition.admissions == set()
 
 
 @in_loop
 async def test_after_a_marker_and_another_leader_epoch_nobody_is_asked_again() -> None:
-    world = World()
-    waiting = world.append(b"1")
-    world.marker_comes()
-    world.partition.leader_epoch = 4
-    await world.gate.response(ErrorCode.NONE)
-    assert len(world.gate.asked) == 1
+    leader = AdmittingLeader()
+    waiting = leader.append(b"1")
+    leader.marker_comes()
+    leader.partition.leader_epoch = 4
+    await leader.gate.response(ErrorCode.NONE)
+    assert len(leader.gate.asked) == 1
     assert waiting.exception().code is ErrorCode.CONCURRENT_TRANSACTIONS
-    assert world.partition.admissions == set()
+    assert leader.partition.admissions == set()
 
 
 @in_loop
 async def test_another_leader_epoch_takes_nothing() -> None:
-    world = World()
-    waiting = world.append(b"1")
-    world.partition.leader_epoch = 4
-    await world.gate.response(ErrorCode.NONE)
+    leader = AdmittingLeader()
+    waiting = leader.append(b"1")
+    leader.partition.leader_epoch = 4
+    await leader.gate.response(ErrorCode.NONE)
     assert waiting.exception().code is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
 @in_loop
 async def test_a_refusal_is_everybodys_who_waited_and_the_next_asks_again() -> None:
-    world = World()
-    waiting = [world.append(b"1", OLD), world.append(b"2", OLD)]
-    assert world.gate.asked == [("tx", 7, 1, True)]
-    await world.gate.response(ErrorCode.INVALID_TXN_STATE)
+    leader = AdmittingLeader()
+    waiting = [leader.append(b"1", OLD), leader.append(b"2", OLD)]
+    assert leader.gate.asked == [("tx", 7, 1, True)]
+    await leader.gate.response(ErrorCode.INVALID_TXN_STATE)
     assert [one.exception().code for one in waiting] == [ErrorCode.INVALID_TXN_STATE] * 2
-    world.append(b"3", OLD)
-    assert len(world.gate.asked) == 2
+    leader.append(b"3", OLD)
+    assert len(leader.gate.asked) == 2
 
 
 @in_loop
 async def test_another_epoch_is_asked_for_in_its_turn_and_is_not_hurt_by_a_fenced_one() -> None:
-    world = World()
+    leader = AdmittingLeader()
     zombie, successor = (
-        world.append(b"old"),
-        world.append(b"new", replace(ORIGIN, producer_epoch=2)),
+        leader.append(b"old"),
+        leader.append(b"new", replace(ORIGIN, producer_epoch=2)),
     )
-    assert world.gate.asked == [("tx", 7, 1, False)]
-    await world.gate.response(ErrorCode.PRODUCER_FENCED)
+    assert leader.gate.asked == [("tx", 7, 1, False)]
+    await leader.gate.response(ErrorCode.PRODUCER_FENCED)
     assert zombie.exception().code is ErrorCode.INVALID_PRODUCER_EPOCH
-    assert world.gate.asked[1:] == [("tx", 7, 2, False)]
-    assert world.partition.batches == []
-    await world.gate.response(ErrorCode.NONE)
-    assert world.partition.batches == [b"new"]
+    assert leader.gate.asked[1:] == [("tx", 7, 2, False)]
+    assert leader.partition.batches == []
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"new"]
     assert successor.result().base_offset == 1
 
 
 @in_loop
 async def test_a_response_is_valid_for_its_transactional_id_alone() -> None:
-    world = World()
-    mine = world.append(b"1")
-    stranger = world.append(b"2", replace(ORIGIN, transactional_id="other"))
-    again = world.append(b"3", sequence=1)
-    await world.gate.response(ErrorCode.NONE)
+    leader = AdmittingLeader()
+    mine = leader.append(b"1")
+    stranger = leader.append(b"2", replace(ORIGIN, transactional_id="other"))
+    again = leader.append(b"3", sequence=1)
+    await leader.gate.response(ErrorCode.NONE)
     assert (mine.done(), stranger.done(), again.done()) == (True, False, False)
-    assert world.partition.batches == [b"1"]
-    await world.gate.response(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
+    assert leader.partition.batches == [b"1"]
+    await leader.gate.response(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
     assert stranger.exception().code is ErrorCode.INVALID_PRODUCER_ID_MAPPING
-    await world.gate.response(ErrorCode.NONE)
-    assert world.partition.batches == [b"1", b"3"]
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"1", b"3"]
 
 
 @in_loop
 async def test_after_a_refusal_the_refused_batch_comes_before_later_ones() -> None:
-    world = World()
-    first = world.append(b"0", sequence=0)
-    await world.gate.response(ErrorCode.NOT_COORDINATOR)
+    leader = AdmittingLeader()
+    first = leader.append(b"0", sequence=0)
+    await leader.gate.response(ErrorCode.NOT_COORDINATOR)
     assert first.exception().code is ErrorCode.NOT_ENOUGH_REPLICAS
     with pytest.raises(ProtocolError) as refused:
-        world.append(b"1", sequence=10)
+        leader.append(b"1", sequence=10)
     assert refused.value.code is ErrorCode.NOT_ENOUGH_REPLICAS
-    world.append(b"0", sequence=0)
-    world.append(b"1", sequence=10)
-    await world.gate.response(ErrorCode.NONE)
-    assert world.partition.batches == [b"0", b"1"]
-    world.append(b"2", sequence=20)
+    leader.append(b"0", sequence=0)
+    leader.append(b"1", sequence=10)
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"0", b"1"]
+    leader.append(b"2", sequence=20)
 
 
 @in_loop
 async def test_a_failed_append_refuses_what_stands_behind_it() -> None:
-    world = World()
-    first, second = world.append(b"0", sequence=0), world.append(b"1", sequence=10)
-    world.partition.error = ProtocolError(ErrorCode.NOT_ENOUGH_REPLICAS)
-    await world.gate.response(ErrorCode.NONE)
+    leader = AdmittingLeader()
+    first, second = leader.append(b"0", sequence=0), leader.append(b"1", sequence=10)
+    leader.partition.error = ProtocolError(ErrorCode.NOT_ENOUGH_REPLICAS)
+    await leader.gate.response(ErrorCode.NONE)
     assert [f.exception().code for f in (first, second)] == [ErrorCode.NOT_ENOUGH_REPLICAS] * 2
-    assert world.partition.batches == []
+    assert leader.partition.batches == []
 
 
 @in_loop
 async def test_a_later_epoch_does_not_wait_for_what_an_earlier_one_was_refused() -> None:
-    world = World()
-    world.append(b"0", sequence=0)
-    await world.gate.response(ErrorCode.NOT_COORDINATOR)
-    world.append(b"9", replace(ORIGIN, producer_epoch=2))
-    await world.gate.response(ErrorCode.NONE)
-    assert world.partition.batches == [b"9"]
+    leader = AdmittingLeader()
+    leader.append(b"0", sequence=0)
+    await leader.gate.response(ErrorCode.NOT_COORDINATOR)
+    leader.append(b"9", replace(ORIGIN, producer_epoch=2))
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"9"]
 
 
 @in_loop
 async def test_a_transaction_begins_with_sequence_0_where_its_producer_is_new() -> None:
-    world = World()
-    early = world.append(b"1", sequence=10)
-    await world.gate.response(ErrorCode.NONE)
+    leader = AdmittingLeader()
+    early = leader.append(b"1", sequence=10)
+    await leader.gate.response(ErrorCode.NONE)
     assert early.exception().code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
-    first, second = world.append(b"0"), world.append(b"1", sequence=10)
-    await world.gate.response(ErrorCode.NONE)
+    first, second = leader.append(b"0"), leader.append(b"1", sequence=10)
+    await leader.gate.response(ErrorCode.NONE)
     assert (first.done(), second.done()) == (True, True)
-    assert world.partition.batches == [b"0", b"1"]
+    assert leader.partition.batches == [b"0", b"1"]
 
 
 @in_loop
 async def test_what_the_coordinator_refuses_is_refused_for_its_reason() -> None:
-    world = World()
-    early = world.append(b"1", sequence=10)
-    await world.gate.response(ErrorCode.PRODUCER_FENCED)
+    leader = AdmittingLeader()
+    early = leader.append(b"1", sequence=10)
+    await leader.gate.response(ErrorCode.PRODUCER_FENCED)
     assert early.exception().code is ErrorCode.INVALID_PRODUCER_EPOCH
 
 
 @in_loop
 async def test_a_batch_that_will_not_come_again_holds_up_nobody() -> None:
-    world = World()
-    first = world.append(b"0", OLD)
-    await world.gate.response(ErrorCode.INVALID_TXN_STATE)
+    leader = AdmittingLeader()
+    first = leader.append(b"0", OLD)
+    await leader.gate.response(ErrorCode.INVALID_TXN_STATE)
     assert first.exception().code is ErrorCode.INVALID_TXN_STATE
-    second = world.append(b"1", OLD, sequence=10)
-    await world.gate.response(ErrorCode.INVALID_TXN_STATE)
+    second = leader.append(b"1", OLD, sequence=10)
+    await leader.gate.response(ErrorCode.INVALID_TXN_STATE)
     assert second.exception().code is ErrorCode.INVALID_TXN_STATE
 
 
 @in_loop
 async def test_before_kip_890_the_history_of_a_producer_may_have_been_deleted() -> None:
-    world = World()
-    world.append(b"7", OLD, sequence=7)
-    await world.gate.response(ErrorCode.NONE)
-    assert world.partition.batches == [b"7"]
+    leader = AdmittingLeader()
+    leader.append(b"7", OLD, sequence=7)
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"7"]
 
 
 @in_loop
 async def test_a_producer_that_is_known_begins_a_transaction_with_any_sequence() -> None:
-    world = World()
-    world.partition.producers[ORIGIN.producer_id] = "known"  # its log compares sequences itself
-    world.append(b"7", sequence=7)
-    await world.gate.response(ErrorCode.NONE)
-    assert world.partition.batches == [b"7"]
+    leader = AdmittingLeader()
+    leader.partition.producers[ORIGIN.producer_id] = "known"  # its log compares sequences itself
+    leader.append(b"7", sequence=7)
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"7"]
 
 
 @in_loop
 async def test_so_many_wait_and_no_more() -> None:
-    world = World()
-    waiting = [world.append(b"x") for _ in range(WAITING_MAX)]
+    leader = AdmittingLeader()
+    waiting = [leader.append(b"x") for _ in range(WAITING_MAX)]
     with pytest.raises(ProtocolError) as refused:
-        world.append(b"x")
+        leader.append(b"x")
     assert refused.value.code is ErrorCode.NOT_ENOUGH_REPLICAS
-    await world.gate.response(ErrorCode.NONE)
+    await leader.gate.response(ErrorCode.NONE)
     assert all(one.done() for one in waiting)
 
 
 @in_loop
 async def test_without_verification_only_batches_that_add_themselves_ask() -> None:
-    world = World(verifies=False)
-    assert world.append(b"1", OLD).base_offset == 1
-    assert not world.gate.asked
-    world.append(b"2", ORIGIN)
-    assert world.gate.asked
+    leader = AdmittingLeader(verifies=False)
+    assert leader.append(b"1", OLD).base_offset == 1
+    assert not leader.gate.asked
+    leader.append(b"2", ORIGIN)
+    assert leader.gate.asked
 
 
 @pytest.mark.parametrize(

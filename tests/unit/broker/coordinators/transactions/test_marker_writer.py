@@ -13,7 +13,7 @@ from tests.support.in_loop import in_loop
 MARKER = TransactionMarker(7, 1, 3, is_commit=True)
 
 
-class World:
+class WritingBroker:
     """Partition 0 takes markers, 1 refuses them, 2 loses its leadership before the commit."""
 
     def __init__(self) -> None:
@@ -49,8 +49,8 @@ class World:
 
 @in_loop
 async def test_each_partition_has_its_code() -> None:
-    world = World()
-    codes = await world.writer.write(MARKER, [("t", 0), ("t", 1), ("t", 2)])
+    broker = WritingBroker()
+    codes = await broker.writer.write(MARKER, [("t", 0), ("t", 1), ("t", 2)])
     assert codes == {
         ("t", 0): ErrorCode.NONE,
         ("t", 1): ErrorCode.TRANSACTION_COORDINATOR_FENCED,
@@ -60,13 +60,13 @@ async def test_each_partition_has_its_code() -> None:
 
 @in_loop
 async def test_offsets_of_groups_are_ended_by_their_coordinator() -> None:
-    world = World()
-    assert await world.writer.write(MARKER, [(TOPIC, 5)]) == {(TOPIC, 5): ErrorCode.NONE}
-    assert (world.ended, world.appended) == ([5], [])
+    broker = WritingBroker()
+    assert await broker.writer.write(MARKER, [(TOPIC, 5)]) == {(TOPIC, 5): ErrorCode.NONE}
+    assert (broker.ended, broker.appended) == ([5], [])
 
 
 @in_loop
 async def test_a_partition_that_is_named_twice_is_written_once() -> None:
-    world = World()
-    await world.writer.write(MARKER, [("t", 0), ("t", 0)])
-    assert world.appended == [0]
+    broker = WritingBroker()
+    await broker.writer.write(MARKER, [("t", 0), ("t", 0)])
+    assert broker.appended == [0]

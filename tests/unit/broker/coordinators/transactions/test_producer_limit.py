@@ -16,6 +16,7 @@ from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from storage.producers import ProducerState
 from tests.support.metrics_page import values
+from tests.support.waiting import async_wait_until
 
 IDLE_MS = 600_000
 
@@ -108,8 +109,7 @@ def test_a_producer_that_writes_during_the_search_stays() -> None:
 
     async def story() -> None:
         search = asyncio.create_task(broker.limit.enforce())
-        while len(broker.known()) == 5_000:  # noqa: ASYNC110
-            await asyncio.sleep(0)
+        await async_wait_until(lambda: len(broker.known()) != 5_000, pause_seconds=0)
         broker.write(0, range(4_999, 5_000))
         await search
 

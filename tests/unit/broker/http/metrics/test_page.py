@@ -70,9 +70,11 @@ def test_a_page_tells_the_longest_slice_of_the_one_before() -> None:
             for body in bodies
         ]
 
+    began = time.monotonic()
     first, second = asyncio.run(pages())
+    both_seconds = time.monotonic() - began
     assert first["ottla_metrics_scrape_slice_max_seconds"] == 0
-    assert 0.02 <= second["ottla_metrics_scrape_slice_max_seconds"] < 2
+    assert 0.02 <= second["ottla_metrics_scrape_slice_max_seconds"] < both_seconds
     assert 0 < second["ottla_metrics_scrape_cpu_seconds_total"] < 0.02  # it slept
 
 

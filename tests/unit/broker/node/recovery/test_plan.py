@@ -19,7 +19,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid
 from tests.support.cluster_states import CLUSTER, Cluster
 from tests.support.lost_quorum import copy_of, found, inventory
-from tests.unit.controller.test_archive_commands import ID, restored_and_deleted
+from tests.unit.controller.archive_states import ID, restored_and_deleted
 
 OTHER_ID = b"o" * 16
 NOW_MS = 1_000_000

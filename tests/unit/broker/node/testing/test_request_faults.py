@@ -29,8 +29,8 @@ from ottla.protocol.generation.schema import MessageSchema, Structure
 from ottla.record.build import build_batch
 from tests.property.protocol_trees import SCHEMAS, build, project
 from tests.support.error_codes import error_codes
+from tests.support.fake_broker import FakeBroker
 from tests.support.in_loop import in_loop, turns
-from tests.unit.broker.api.handlers.conftest import World
 
 CODE = ErrorCode.POLICY_VIOLATION
 
@@ -56,10 +56,10 @@ class Broker:
     """Has the topics orders and invoices, and one fault."""
 
     def __init__(self, folder: Path, key: ApiKey, **fault: Any) -> None:
-        self.key, self.world = key, World()
-        (self.orders,), (self.invoices,) = map(self.world.add_topic, ("orders", "invoices"))
-        self.world.log_manager = SimpleNamespace(directories=[SimpleNamespace(path="/log")])
-        self.dispatcher = Dispatcher(handlers(telemetry=True), self.world.services)
+        self.key, self.fake_broker = key, FakeBroker()
+        (self.orders,), (self.invoices,) = map(self.fake_broker.add_topic, ("orders", "invoices"))
+        self.fake_broker.log_manager = SimpleNamespace(directories=[SimpleNamespace(path="/log")])
+        self.dispatcher = Dispatcher(handlers(telemetry=True), self.fake_broker.services)
         self.counter = HitCounter(folder, 1)
         self.counter.open()
         self.faults = RequestFaults(folder)

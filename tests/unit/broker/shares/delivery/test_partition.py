@@ -5,9 +5,7 @@ import asyncio
 import pytest
 
 from broker.shares.delivery import loaded, partition
-from broker.shares.delivery.acknowledgements import (
-    AcknowledgeType,
-)
+from broker.shares.delivery.acknowledgements import AcknowledgeType
 from broker.shares.delivery.machine import Counts
 from broker.shares.state.interfaces import DeadLetterCause, DeliveryState
 from tests.support.in_loop import in_loop, turns
@@ -66,7 +64,7 @@ async def test_waiting_requests_learn_the_new_leader():
     fetch = await Worker(broker, "b").fetch()
     broker.states.holds = True
     acknowledgement = await worker.acknowledge((0, 0, ACCEPT))
-    broker.world.state.partition(broker.topic_id, 0).leader_id = 2
+    broker.fake_broker.state.partition(broker.topic_id, 0).leader_id = 2
     lead(broker.replicas[0], 2, 5)
     await turns()
     for response in (fetch, acknowledgement):

@@ -8,9 +8,7 @@ import pytest
 
 from broker.replication.interfaces import TransactionMarker
 from broker.shares.delivery import reading
-from broker.shares.delivery.acknowledgements import (
-    AcknowledgeType,
-)
+from broker.shares.delivery.acknowledgements import AcknowledgeType
 from broker.shares.delivery.rules import Rules
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import iter_headers
@@ -93,7 +91,7 @@ async def test_markers_are_skipped_and_aborted_records_by_isolation_level(
 async def test_a_new_group_starts_where_its_setting_says(reset: str, start_offset: int):
     broker = ShareBroker(start_offset=None)
     broker.configure("share.auto.offset.reset", reset)
-    timestamp_ms = broker.world.clock.timestamp_ms()
+    timestamp_ms = broker.fake_broker.clock.timestamp_ms()
     records = [(None, b"v", (), timestamp_ms - minutes * 60_000) for minutes in (4, 3, 2, 1)]
     broker.replicas[0].append(memoryview(build_batch(records)), acks=1)
     broker.replicas[0].usable_log.advance_log_start(1)

@@ -18,7 +18,8 @@ from ottla.core.errors import ProtocolError
 from storage import time_slicing
 from tests.support.cluster_states import Cluster
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_brokers import ShareBroker, id_of, share_brokers, topic_records, until
+from tests.support.share_brokers import ShareBroker, id_of, share_brokers, topic_records
+from tests.support.waiting import async_wait_until
 
 KEY = ShareKey("workers", id_of("jobs"), 0)
 
@@ -106,7 +107,7 @@ async def test_a_retry_keeps_its_place_and_a_cancelled_operation_is_dropped() ->
         await lead(brokers.one)
         brokers.state_network.responses_to_lose = 1
         deleting = states.delete(KEY)
-        await until(lambda: not brokers.state_network.responses_to_lose)
+        await async_wait_until(lambda: not brokers.state_network.responses_to_lose)
         creating = states.initialize(KEY, 0, 7)
         states.delete(KEY).cancel()
         await asyncio.gather(deleting, creating)
@@ -187,7 +188,7 @@ async def test_the_state_of_a_deleted_topic_leaves_the_log() -> None:
             brokers.clock.advance(1)
             return log.log_start_offset == log.log_end_offset
 
-        await until(is_empty_later)
+        await async_wait_until(is_empty_later)
         assert [one.states for one in brokers.two.coordinator.runtime.machines()] == [{}]
 
 
@@ -208,5 +209,5 @@ async def test_the_state_of_a_topic_that_can_be_undeleted_stays() -> None:
             brokers.clock.advance(1)
             return log.log_start_offset > 0
 
-        await until(is_pruned_later)
+        await async_wait_until(is_pruned_later)
         assert [[*one.states] for one in brokers.two.coordinator.runtime.machines()] == [[KEY]]

@@ -9,13 +9,8 @@ from broker.coordinators.groups.classic import join as module
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import JoinResult, LeavingMember
 from ottla.core.errors import ErrorCode
-from ottla.protocol.messages.consumer_protocol_subscription import ConsumerProtocolSubscription
 from tests.support.group_driver import SETTINGS, GroupDriver
-
-
-def subscription(*topics: str, owned: bytes = b"") -> bytes:
-    message = ConsumerProtocolSubscription(topics=list(topics), user_data=owned)
-    return b"\0\1" + message.encode(1)
+from tests.unit.broker.coordinators.groups.classic.member_metadata import subscription
 
 
 def static(driver: GroupDriver, fresh: str, instance: str = "i", **fields: Any) -> int:

@@ -15,7 +15,8 @@ from ottla.record.batch import Record, iter_headers, iter_records
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_brokers import ShareBroker, ShareBrokers, id_of, share_brokers, until
+from tests.support.share_brokers import ShareBroker, ShareBrokers, id_of, share_brokers
+from tests.support.waiting import async_wait_until
 
 KEY = ShareKey("workers", id_of("jobs"), 1)
 DEAD = "dlq.jobs"
@@ -104,12 +105,12 @@ async def test_a_write_returns_only_when_its_letter_is_committed() -> None:
         produce(brokers, b"cancelled", b"kept")
         brokers.letter_network.is_down = True
         cancelled, kept = reject(brokers, 0, 0), reject(brokers, 1, 1)
-        await until(lambda: brokers.one.letters.retries)
+        await async_wait_until(lambda: brokers.one.letters.retries)
         cancelled.cancel()
         retries = brokers.one.letters.retries
-        await until(lambda: brokers.one.letters.retries > retries)
+        await async_wait_until(lambda: brokers.one.letters.retries > retries)
         brokers.letter_network.is_down = False
-        await until(lambda: brokers.two.replicas.partition(DEAD, 0).log_end_offset)
+        await async_wait_until(lambda: brokers.two.replicas.partition(DEAD, 0).log_end_offset)
         await turns()
         assert not kept.done()
         brokers.change(DEAD, isr=(2,))

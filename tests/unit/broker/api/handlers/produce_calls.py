@@ -1,0 +1,36 @@
+"""Builds Produce requests and passes them to the handler."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from broker.api.handlers import produce
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.produce_request import (
+    PartitionProduceData,
+    ProduceRequest,
+    TopicProduceData,
+)
+from ottla.protocol.messages.produce_response import ProduceResponse
+from tests.support.fake_broker import FakeBroker
+
+BATCH = bytes(22) + b"\0" + bytes(60)
+
+
+def request(
+    *indexes: int, acks: int = -1, topic: str = "t", batch: bytes | None = BATCH, **fields: Any
+) -> ProduceRequest:
+    data = [
+        PartitionProduceData(index, None if batch is None else memoryview(bytearray(batch)))
+        for index in indexes
+    ]
+    topics = [TopicProduceData(topic, topic.encode().ljust(16, b"."), data)]
+    return ProduceRequest(acks=acks, timeout_ms=10_000, topic_data=topics, **fields)
+
+
+def call(fake_broker: FakeBroker, asked: ProduceRequest, version: int = 12) -> Any:
+    return produce.handle(fake_broker.services, fake_broker.context(ApiKey.PRODUCE, version), asked)
+
+
+def codes(response: ProduceResponse) -> list[int]:
+    return [p.error_code for topic in response.responses for p in topic.partition_responses]
