@@ -6,6 +6,7 @@
     scram.py            SCRAM-SHA-256 and SCRAM-SHA-512
     plain.py            PLAIN
     oauthbearer.py      OAUTHBEARER, with keys that token_keys.py keeps and key_sets.py reads
+    web_tokens.py       the form of an OAuth token, its times, issuer and audience
     claims.py           the user, the groups and the scopes in an OAuth token
     issuers.py          the issuers that a listener accepts, and the check of their settings
     credentials.py      the stored credentials of users, and threads that derive keys from passwords

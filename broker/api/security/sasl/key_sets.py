@@ -5,6 +5,7 @@ It comes from a file or an address. Its size and the time to read it are bounded
 
 from __future__ import annotations
 
+import base64
 import json
 import ssl
 import time
@@ -15,7 +16,9 @@ from http.client import HTTPException
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-import jwt
+from joserfc import jwk, jws
+from joserfc.errors import JoseError
+from joserfc.util import urlsafe_b64encode
 
 from broker.api.security.sasl.settings import is_file
 from ottla import __version__
@@ -37,14 +40,33 @@ _ALGORITHMS: Final = {
     "OKP": ("EdDSA",),
 }
 """By the type of a key. Keys that are also able to sign, such as those of HMAC, are not used."""
+_PUBLIC_NUMBERS: Final = {"RSA": ("n", "e"), "EC": ("x", "y"), "OKP": ("x",)}
+_COORDINATE_BYTES: Final = {
+    "P-256": 32,
+    "P-384": 48,
+    "P-521": 66,
+    "secp256k1": 32,
+    "Ed25519": 32,
+    "Ed448": 57,
+}
+"""By the curves that can sign."""
 
 
 @dataclass(frozen=True, slots=True)
 class TokenKey:
     """A public key, and the algorithms for which it may be used."""
 
-    key: Any
+    key: jwk.Key
     algorithms: tuple[str, ...]
+
+    def verifies(self, algorithm: str, signed: bytes, signature: bytes) -> bool:
+        """Whether the signature is right. `algorithm` must be one of `algorithms`."""
+        method = jws.JWSRegistry.algorithms[algorithm]  # get_alg warns of every use of EdDSA
+        try:
+            method.check_key(self.key)
+            return method.verify(signed, signature, self.key)
+        except JoseError:  # the algorithm needs another curve
+            return False
 
 
 Keys = Mapping[str | None, tuple[TokenKey, ...]]
@@ -109,11 +131,9 @@ def parse_keys(text: bytes) -> Keys:
         algorithms = tuple(one for one in allowed if named in (None, one))
         if not algorithms:
             continue
-        # A file may hold a whole pair of keys. Only the public key checks signatures.
-        public = {name: value for name, value in entry.items() if name != "d"}
         try:
-            key = TokenKey(jwt.PyJWK(public, algorithms[0]).key, algorithms)
-        except (jwt.PyJWTError, ValueError, TypeError):
+            key = TokenKey(_public_key(entry), algorithms)
+        except (JoseError, KeyError, ValueError, TypeError):
             continue
         found.setdefault(None, []).append(key)
         if isinstance(key_id := entry.get("kid"), str):
@@ -121,6 +141,19 @@ def parse_keys(text: bytes) -> Keys:
     if not found:
         raise ValueError("it has no public key that can check signatures")
     return {key_id: tuple(keys) for key_id, keys in found.items()}
+
+
+def _public_key(entry: Mapping[str, Any]) -> jwk.Key:
+    """Import only the public numbers: an entry may also have private ones, and odd attributes."""
+    public = {name: entry[name] for name in ("kty", "crv") if name in entry}
+    for name in _PUBLIC_NUMBERS[entry["kty"]]:
+        # Some providers write padding, or the standard alphabet. joserfc refuses both.
+        text = str.encode(entry[name]).replace(b"-", b"+").replace(b"_", b"/")
+        number = base64.b64decode(text + b"=" * (-len(text) % 4))
+        if entry["kty"] != "RSA" and len(number) != _COORDINATE_BYTES[entry["crv"]]:
+            raise ValueError(f"{name} does not fit the curve")
+        public[name] = urlsafe_b64encode(number).decode()
+    return jwk.import_key(public)
 
 
 class _SameScheme(urllib.request.HTTPRedirectHandler):

@@ -8,28 +8,28 @@ the broker describes the error. Kafka's protocol has a place for errors, so that
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
-from typing import Any, Final
-
-import jwt
+from typing import Final
 
 from broker.api.security.sasl.claims import check_scopes, proof_of, refused, shown
 from broker.api.security.sasl.exchange import AuthenticationFailed, Proof
 from broker.api.security.sasl.key_sets import TokenKey
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import TokenKeys
+from broker.api.security.sasl.web_tokens import (
+    WebToken,
+    another_issuer,
+    check_signed,
+    check_unsecured,
+    parse_token,
+)
 
 TOKEN_CHARACTERS_MAX: Final = 64 * 1024
 KEYS_TRIED_MAX: Final = 8
 """Of those with the token's key id and algorithm. Each try blocks the event loop."""
 _SEPARATOR: Final = "\x01"
 _SCHEME: Final = "bearer "
-_CAUSES: Final = (
-    (jwt.ExpiredSignatureError, "the token has expired"),
-    (jwt.ImmatureSignatureError, "the token is not valid yet; compare the clocks"),
-    (jwt.InvalidAlgorithmError, "the token's algorithm does not fit its key"),
-    (jwt.InvalidSignatureError, "the token's signature is wrong"),
-)
 
 
 class BearerTokens:
@@ -46,56 +46,43 @@ class BearerTokens:
         self.settings = settings
         self._keys = keys
 
-    async def check(self, token: str) -> Proof:
-        """Raises AuthenticationFailed, CannotCheck, or the errors of a token's decoding."""
-        claims = await self._claims(token)
-        check_scopes(claims, self.settings)
-        return proof_of(claims, self.settings)
+    async def check(self, text: str) -> Proof:
+        """Raises AuthenticationFailed, CannotCheck, or the errors of a claim's conversion."""
+        token = parse_token(text)
+        if token.algorithm == "none" and self.settings.allow_unsecured:
+            check_unsecured(token.claims, self.settings, time.time())
+        else:
+            await self._check_signature(token)
+            check_signed(token.claims, self.settings, time.time())
+        check_scopes(token.claims, self.settings)
+        return proof_of(token.claims, self.settings)
 
-    async def _claims(self, token: str) -> dict[str, Any]:
-        header = jwt.get_unverified_header(token)
-        algorithm, key_id = header.get("alg"), header.get("kid")
-        if algorithm == "none" and self.settings.allow_unsecured:
-            return jwt.decode(
-                token,
-                options={
-                    "verify_signature": False,
-                    "verify_exp": True,
-                    "verify_nbf": True,
-                    "require": ["exp"],
-                },
-                leeway=self.settings.clock_skew_seconds,
-            )
+    async def _check_signature(self, token: WebToken) -> None:
         if self._keys is None:
             raise refused("this listener accepts only tokens without a signature")
-        keys = await self._keys.find(key_id)
+        keys = await self._keys.find(token.key_id)
         if not keys:
-            raise refused(f"no known key has signed the token, whose key id is {shown(key_id)}")
+            raise refused(
+                f"no known key has signed the token, whose key id is {shown(token.key_id)}"
+            )
         try:
-            return self._verified(token, algorithm, keys)
-        except (jwt.InvalidSignatureError, jwt.InvalidAlgorithmError):
-            newer = await self._keys.find(key_id, anew=True)
+            _verify(token, keys)
+        except AuthenticationFailed:
+            newer = await self._keys.find(token.key_id, anew=True)
             if newer is keys:
                 raise
-            return self._verified(token, algorithm, newer)
+            _verify(token, newer)
 
-    def _verified(self, token: str, algorithm: object, keys: Sequence[TokenKey]) -> dict[str, Any]:
-        """The claims of the token, if one of `keys` has signed it."""
-        fitting = [key for key in keys if algorithm in key.algorithms]
-        for key in fitting[:KEYS_TRIED_MAX]:
-            try:
-                return jwt.decode(
-                    token,
-                    key.key,
-                    algorithms=list(key.algorithms),
-                    audience=self.settings.audience,
-                    issuer=self.settings.issuer,
-                    leeway=self.settings.clock_skew_seconds,
-                    options={"require": ["exp", "iat", "iss", "aud"]},
-                )
-            except (jwt.InvalidSignatureError, jwt.InvalidKeyError):  # the latter: another curve
-                continue
-        raise jwt.InvalidSignatureError if fitting else jwt.InvalidAlgorithmError
+
+def _verify(token: WebToken, keys: Sequence[TokenKey]) -> None:
+    """Raises AuthenticationFailed unless one of `keys` has signed the token."""
+    fitting = [key for key in keys if token.algorithm in key.algorithms][:KEYS_TRIED_MAX]
+    if not fitting:
+        raise refused("the token's algorithm does not fit its key")
+    if not any(
+        key.verifies(str(token.algorithm), token.signed, token.signature) for key in fitting
+    ):
+        raise refused("the token's signature is wrong")
 
 
 class OAuthBearerExchange:
@@ -110,12 +97,11 @@ class OAuthBearerExchange:
         acts_as, bearer = _parsed(token)
         if len(bearer) > TOKEN_CHARACTERS_MAX:
             raise refused("the token is too long")
-        issuer = self._first
+        issuer = self._issuer_of(bearer)
         try:
-            issuer = self._issuer_of(bearer)
             proof = await issuer.check(bearer)
-        except (jwt.PyJWTError, ValueError, TypeError, OverflowError, RecursionError) as error:
-            raise refused(self._cause(error, bearer, issuer.settings)) from None
+        except (ValueError, TypeError, OverflowError, RecursionError):
+            raise refused("the token is malformed") from None
         # The client need not know the prefix.
         names = (f"User:{acts_as}", f"User:{issuer.settings.name_prefix}{acts_as}")
         if acts_as and proof.principal not in names:
@@ -130,38 +116,13 @@ class OAuthBearerExchange:
         """The unchecked claim only chooses the keys and the rules that check the token."""
         if not self._others:
             return self._first
-        named = _unchecked(token, "iss")
+        named = parse_token(token).claims.get("iss")
         for one in (self._first, *self._others):
             if one.settings.issuer == named:
                 return one
         if self._first.settings.allow_unsecured:
             return self._first
-        raise jwt.InvalidIssuerError
-
-    def _cause(self, error: Exception, token: str, settings: OAuthSettings) -> str:
-        """The text for the node's log. `settings` are those of the token's issuer."""
-        match error:
-            case jwt.InvalidIssuerError():
-                known = " or ".join(
-                    repr(one.settings.issuer) for one in (self._first, *self._others)
-                )
-                found = shown(_unchecked(token, "iss"))
-                return f"the token has another issuer: {found}, expected {known}"
-            case jwt.InvalidAudienceError():
-                known = " or ".join(map(repr, settings.audience))
-                found = shown(_unchecked(token, "aud"))
-                return f"the token is for another audience: {found}, expected {known}"
-            case jwt.MissingRequiredClaimError():
-                return f"the token lacks a claim: {error.claim}"
-            case jwt.exceptions.InvalidSubjectError():
-                return f"the claim sub is {shown(_unchecked(token, 'sub'))}, which is not a string"
-        detail = f": {shown(str(error))}" if isinstance(error, jwt.PyJWTError) else ""
-        causes = (cause for kind, cause in _CAUSES if isinstance(error, kind))
-        return next(causes, f"the token is malformed{detail}")
-
-
-def _unchecked(token: str, claim: str) -> object:
-    return jwt.decode(token, options={"verify_signature": False}).get(claim)
+        raise another_issuer(named, (one.settings.issuer for one in (self._first, *self._others)))
 
 
 def _parsed(message: bytes) -> tuple[str, str]:

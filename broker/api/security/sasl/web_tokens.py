@@ -1,0 +1,133 @@
+"""Reads a JSON Web Token (RFC 7519), and checks its registered claims. Pure.
+
+joserfc checks only the signature (key_sets.py). Its parser refuses tokens that a listener accepts:
+those with padding, with a certificate in the header, or with a time as a string.
+
+A token that is not valid raises AuthenticationFailed.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from joserfc.util import urlsafe_b64decode
+
+from broker.api.security.sasl.claims import refused, shown
+from broker.api.security.sasl.exchange import AuthenticationFailed
+from broker.api.security.sasl.settings import OAuthSettings
+
+
+@dataclass(frozen=True, slots=True)
+class WebToken:
+    """A well-formed token. Neither its signature nor its claims are checked."""
+
+    algorithm: object
+    key_id: str | None
+    claims: dict[str, Any]
+    signed: bytes
+    signature: bytes
+
+
+def parse_token(text: str) -> WebToken:
+    parts = text.encode().split(b".")
+    if len(parts) != 3:
+        raise _malformed("it does not have three parts")
+    header = _object(parts[0], "header")
+    if not isinstance(header.get("kid", ""), str):
+        raise _malformed("its key id is not a string")
+    if header.get("b64") is False:
+        raise _malformed("its payload is not encoded")
+    if "crit" in header:
+        names = header["crit"]  # b64 (RFC 7797) is the only known extension
+        is_known = isinstance(names, list) and names and all(name == "b64" for name in names)
+        if not is_known or "b64" not in header:
+            raise _malformed(f"it has the critical extensions {shown(names)}")
+    return WebToken(
+        algorithm=header.get("alg"),
+        key_id=header.get("kid"),
+        claims=_object(parts[1], "payload"),
+        signed=b".".join(parts[:2]),
+        signature=_decoded(parts[2], "signature"),
+    )
+
+
+def check_unsecured(claims: Mapping[str, Any], settings: OAuthSettings, now_s: float) -> None:
+    """Check the claims of a token without a signature."""
+    _require(claims, "exp")
+    _check_times(claims, ("nbf",), now_s, settings.clock_skew_seconds)
+
+
+def check_signed(claims: Mapping[str, Any], settings: OAuthSettings, now_s: float) -> None:
+    """Check the claims of a token whose signature is right."""
+    _require(claims, "exp", "iat", "iss", "aud")
+    _check_times(claims, ("iat", "nbf"), now_s, settings.clock_skew_seconds)
+    if claims["iss"] != settings.issuer:
+        raise another_issuer(claims["iss"], [settings.issuer])
+    _check_audience(claims["aud"], settings.audience)
+    for name in ("sub", "jti"):
+        if not isinstance(claims.get(name, ""), str):
+            raise refused(f"the claim {name} is {shown(claims[name])}, which is not a string")
+
+
+def another_issuer(found: object, expected: Iterable[str | None]) -> AuthenticationFailed:
+    known = " or ".join(map(repr, expected))
+    return refused(f"the token has another issuer: {shown(found)}, expected {known}")
+
+
+def _require(claims: Mapping[str, Any], *names: str) -> None:
+    for name in names:
+        if claims.get(name) is None:
+            raise refused(f"the token lacks a claim: {name}")
+
+
+def _check_times(
+    claims: Mapping[str, Any], starts: Iterable[str], now_s: float, skew_s: float
+) -> None:
+    if any(name in claims and _seconds(claims, name) > now_s + skew_s for name in starts):
+        raise refused("the token is not valid yet; compare the clocks")
+    if _seconds(claims, "exp") <= now_s - skew_s:
+        raise refused("the token has expired")
+
+
+def _seconds(claims: Mapping[str, Any], name: str) -> int:
+    try:
+        return int(claims[name])
+    except (ValueError, TypeError, OverflowError):
+        raise _malformed(f"the claim {name} is not a number") from None
+
+
+def _check_audience(found: object, expected: tuple[str, ...]) -> None:
+    if not found:
+        raise refused("the token lacks a claim: aud")
+    names = found if isinstance(found, list) else [found]
+    if not all(isinstance(name, str) for name in names) or set(names).isdisjoint(expected):
+        known = " or ".join(map(repr, expected))
+        raise refused(f"the token is for another audience: {shown(found)}, expected {known}")
+
+
+def _object(part: bytes, name: str) -> dict[str, Any]:
+    data = _decoded(part, name)
+    try:
+        found = json.loads(data)
+    except (ValueError, RecursionError):
+        found = None
+    if not isinstance(found, dict):
+        raise _malformed(f"its {name} is not a JSON object")
+    return found
+
+
+def _decoded(part: bytes, name: str) -> bytes:
+    bare = part.rstrip(b"=")
+    if len(part) - len(bare) not in (0, -len(bare) % 4):
+        raise _malformed(f"its {name} has wrong padding")
+    try:
+        return urlsafe_b64decode(bare)
+    except ValueError:
+        raise _malformed(f"its {name} is not in base64url") from None
+
+
+def _malformed(detail: str) -> AuthenticationFailed:
+    return refused(f"the token is malformed: {detail}")
