@@ -1,4 +1,4 @@
-"""Avro schemas (specification 1.12). Pure. Only `check` needs a library."""
+"""Avro schemas (specification 1.12). Pure."""
 
 from __future__ import annotations
 
@@ -9,14 +9,8 @@ from typing import Any, Final
 
 from ottla.schemas import avro_compatibility, avro_decoding
 from ottla.schemas.avro_encoding import Encoder
-from ottla.schemas.avro_types import Field, Type, resolve, text_of
-from ottla.schemas.formats import (
-    Incompatibility,
-    InvalidSchema,
-    InvalidValue,
-    Schema,
-    needing_libraries,
-)
+from ottla.schemas.avro_types import PRIMITIVES, Field, Type, resolve, text_of
+from ottla.schemas.formats import Incompatibility, InvalidSchema, InvalidValue, Schema
 from ottla.schemas.json_source import excerpt
 
 _NAME: Final = re.compile(r"[^\W\d]\w*")
@@ -77,30 +71,33 @@ class AvroSchema(Schema):
 
 
 def _check_definition(named: Type) -> None:
-    """Apache Avro's parser judges each named type. The types of its fields have their own turn."""
-    with needing_libraries("AVRO"):
-        import avro.errors
-        import avro.name
-        import avro.schema
-
+    """Check a named type, without the types of its fields."""
     if not _NAME.fullmatch(named.name):
         raise _bad_name(named.name, "the schema")
-    kept = ("type", "symbols", "size")
-    node = {key: named.source[key] for key in kept if key in named.source}
-    node["name"] = named.name if named.name.isascii() else "_"
-    node["fields"] = [
-        {"name": one.name, "type": "null", "order": one.source.get("order")} for one in named.fields
-    ]
     for symbol in named.symbols:
         if not _NAME.fullmatch(symbol):
             raise _bad_name(symbol, str(named))
     default = named.source.get("default")
     if named.kind == "enum" and default is not None and str(default) not in named.symbols:
         raise InvalidSchema(f"{named}: the default {excerpt(default)} is not one of its symbols")
-    try:
-        avro.schema.make_avsc_object(node, avro.name.Names(), validate_enum_symbols=False)
-    except (avro.errors.AvroException, TypeError) as error:
-        raise InvalidSchema(f"{named}: {str(error)[:200]}") from None
+    if problem := _problem_of(named):
+        raise InvalidSchema(f"{named}: {problem[:200]}")
+
+
+def _problem_of(named: Type) -> str | None:
+    """Why Apache Avro's parser refuses the type, in the words of that parser."""
+    if named.kind == "fixed" and named.source["size"] < 0:
+        return "Fixed Schema requires a valid positive integer for size property."
+    if named.kind == "enum" and len(named.symbols) < len(named.source["symbols"]):
+        return f"Duplicate symbol: {named.source['symbols']}"
+    if named.name in PRIMITIVES:
+        return f"{named.name} is a reserved type name."
+    for field in named.fields:
+        if not field.name:
+            return "Fields must have a non-empty name."
+        if field.source.get("order") not in (None, "ascending", "descending", "ignore"):
+            return f"The order property {field.source['order']} is not valid."
+    return None
 
 
 def _check_field(field: Field, where: str, encoder: Encoder | None) -> None:
