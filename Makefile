@@ -2,25 +2,25 @@
 # GNU Make 3.81 and the tools of macOS must be able to run it.
 VENV := .venv
 BIN := $(VENV)/bin
-# The supported versions, the newest first: it is the fastest.
-VERSIONS := 3.14 3.13 3.12 3.11
+# The supported versions, the newest first.
+VERSIONS := 3.15 3.14 3.13 3.12 3.11
+# 3.15 is the last choice: lmdb has no wheel for it and is built, and its protoc generates other code.
+CHOICES := $(filter-out 3.15,$(VERSIONS)) 3 3.15
 # Each candidate is run: pyenv has commands for versions that are not chosen, and Debian has Pythons
 # without ensurepip. An environment that exists keeps its Python.
 IS_SUPPORTED := -c 'import ensurepip, sys; sys.exit("%d.%d" % sys.version_info[:2] not in "$(VERSIONS)".split())'
-PYTHON ?= $(shell for python in $(BIN)/python $(addprefix python,$(VERSIONS) 3); do \
+PYTHON ?= $(shell for python in $(BIN)/python $(addprefix python,$(CHOICES)); do \
   $$python $(IS_SUPPORTED) 2>/dev/null && echo $$python && break; done)
 version_of = $$($(1) -V 2>/dev/null | cut -d . -f 1,2)
 READY := $(VENV)/.ready
 # With a name appended: that dependency group of pyproject.toml is installed.
 GROUP := $(VENV)/.group-
-INSTALL := $(BIN)/python -m pip install -q --disable-pip-version-check --no-compile -c constraints.txt
-# pip compiles on one core. The installed copy of ottla_server is not used in a checkout.
-COMPILE := $(BIN)/python -W ignore -m compileall -qq -j 0 -x '/ottla_server/' $(VENV)/lib clients/ottla broker controller storage || true
+INSTALL := $(BIN)/python -I deploy/install.py
 KAFKA_JARS := $(CURDIR)/.kafka-jars
 OBJECT_STORES := $(CURDIR)/.object-stores
 SPRING := clients/spring-boot
 UNLESS_SHORT = $(if $(SHORT), and not long)
-# Tests start thousands of Python processes, and each would compile the sources again.
+# The installation compiles nothing. The first process that imports a module does it for all others.
 unexport PYTHONDONTWRITEBYTECODE
 
 # `make help` lists the targets marked ##, `make bench` those marked #b#, `make campaign` #c#.
@@ -32,17 +32,14 @@ help:
 	@$(call list,)
 
 $(READY): pyproject.toml clients/pyproject.toml constraints.txt
-	@$(or $(PYTHON),false) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Ottla needs Python 3.11 or newer, with venv, and is tested up to $(firstword $(VERSIONS)); install one, or name one with 'make PYTHON=/path/to/python …'"; exit 1; }
+	@$(or $(PYTHON),false) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Ottla needs Python $(lastword $(VERSIONS)) to $(firstword $(VERSIONS)), with venv; install one, or name one with 'make PYTHON=/path/to/python …'"; exit 1; }
 	@test -x $(BIN)/pip -a "$(call version_of,$(PYTHON))" = "$(call version_of,$(BIN)/python)" || \
-	  { echo "$(PYTHON) -m venv --clear $(VENV)"; $(PYTHON) -m venv --clear $(VENV); }
+	  { echo "$(PYTHON) -m venv --clear --without-pip $(VENV)"; $(PYTHON) -m venv --clear --without-pip $(VENV); }
 	$(INSTALL) -e './clients[app]' -e .
-	@$(COMPILE)
 	@touch $@
 
 $(GROUP)%: $(READY)
-	@$(INSTALL) 'pip>=25.1'
 	$(INSTALL) --group $*
-	@$(COMPILE)
 	@touch $@
 
 # Install what clients/python-shop and the tests in the manual need.

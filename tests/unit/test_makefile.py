@@ -70,6 +70,8 @@ def python_that_make_chooses(folder, commands):
         ({"python3": (3, 11), "python3.11": (3, 11), "python3.14": (3, 14)}, "python3.14"),
         ({"python3.14": None, "python3.12": (3, 12)}, "python3.12"),  # a shim of pyenv
         ({"python3": (3, 15), "python3.15": (3, 15), "python3.11": (3, 11)}, "python3.11"),
+        ({"python3": (3, 9), "python3.15": (3, 15)}, "python3.15"),
+        ({"python3": (3, 15)}, "python3"),
         ({"python3": (3, 13)}, "python3"),
         ({"python3": (3, 9)}, ""),
         ({".venv/bin/python": (3, 11), "python3.14": (3, 14)}, ".venv/bin/python"),

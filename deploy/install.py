@@ -1,0 +1,152 @@
+"""Installs packages into the environment of the Python that runs it. The Makefile calls it.
+
+The arguments are those of `pip install`. uv does the work, because it is several times as fast. If
+the machine has no uv, pip installs one into the environment.
+
+uv ignores the settings of pip, so they are translated. pip does the work if a setting has no
+translation, or if uv fails. No bytecode is written: Python does that at the first import.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import sysconfig
+import zipfile
+from collections.abc import Mapping, Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+_PIP: Final = (sys.executable, "-m", "pip", "--disable-pip-version-check")
+_INSTALL: Final = ("install", "-q", "-c", "constraints.txt")
+_PIP_INSTALL: Final = (*_PIP, *_INSTALL, "--no-compile")
+_SECTIONS: Final = ("global", "install", ":env:")
+"""Of pip's settings. A later section overrides an earlier one."""
+_VARIABLES: Final = {
+    "cert": "SSL_CERT_FILE",
+    "client-cert": "SSL_CLIENT_CERT",
+    "default-timeout": "UV_HTTP_TIMEOUT",
+    "extra-index-url": "UV_EXTRA_INDEX_URL",
+    "find-links": "UV_FIND_LINKS",
+    "index-url": "UV_INDEX_URL",
+    "no-cache-dir": "UV_NO_CACHE",
+    "retries": "UV_HTTP_RETRIES",
+    "timeout": "UV_HTTP_TIMEOUT",
+    "trusted-host": "UV_INSECURE_HOST",
+}
+"""Not options: an address may contain a password, and all users can read a command line."""
+_SEPARATORS: Final = {"extra-index-url": " ", "find-links": ",", "trusted-host": " "}
+_IRRELEVANT: Final = {
+    "break-system-packages",
+    "cache-dir",
+    "config-file",
+    "disable-pip-version-check",
+    "no-input",
+    "progress-bar",
+    "require-virtualenv",
+    "root-user-action",
+}
+_OWN_VARIABLES: Final = ("UV_CACHE_DIR", "UV_LINK_MODE", "UV_NO_CACHE")
+"""The user's settings of uv that apply. They do not change what is installed."""
+
+
+def ensure_pip() -> None:
+    """Unpack Python's own pip. ensurepip takes seconds longer, because it compiles all of it."""
+    command = Path(sys.executable).with_name("pip")
+    if command.exists():
+        return
+    bundled = Path(sysconfig.get_path("stdlib"), "ensurepip", "_bundled")
+    wheel = max(bundled.glob("pip-*.whl"), default=None)
+    if wheel is None:  # Debian and Fedora keep it elsewhere
+        subprocess.check_output([sys.executable, "-m", "ensurepip", "--default-pip"], text=True)
+        return
+    with zipfile.ZipFile(wheel) as archive:
+        archive.extractall(sysconfig.get_path("purelib"))
+    for path in (command.with_name("pip3"), command):
+        path.write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -P -m pip "$@"\n', "utf-8")
+        path.chmod(0o755)
+
+
+def pip_settings() -> dict[str, str]:
+    """The settings of `pip install`, from all its files and variables."""
+    # --verbose cancels a setting `quiet`, which would hide the list.
+    command = [*_PIP, "config", "list", "-vvv"]
+    lines = subprocess.check_output(command, text=True).splitlines()
+    settings = {}
+    for section in _SECTIONS:
+        for line in lines:
+            if line.startswith(f"{section}."):
+                name, _, literal = line.removeprefix(f"{section}.").partition("=")
+                if value := ast.literal_eval(literal):
+                    settings[name] = value
+    return settings
+
+
+def uv_environment(settings: Mapping[str, str]) -> dict[str, str] | None:
+    """The variables with which uv follows pip's `settings`, or None if it cannot."""
+    environment = {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith("UV_") or name in _OWN_VARIABLES
+    }
+    # Like pip, trust the machine's authorities, and look for a version in all indexes.
+    environment |= {"UV_SYSTEM_CERTS": "1", "UV_INDEX_STRATEGY": "unsafe-best-match"}
+    for name, value in settings.items():
+        if name in _VARIABLES:
+            separator = _SEPARATORS.get(name)
+            environment[_VARIABLES[name]] = separator.join(value.split()) if separator else value
+        elif name not in _IRRELEVANT:
+            return None
+    return environment
+
+
+def _install_with_uv(arguments: Sequence[str], environment: Mapping[str, str]) -> bool:
+    own = str(Path(sys.executable).with_name("uv"))
+    found = shutil.which(own) or shutil.which("uv")
+    if not found and subprocess.call([*_PIP_INSTALL, "--only-binary", "uv", "uv"]) != 0:
+        return False
+    command = [found or own, "pip", *_INSTALL, "--no-config", "--python", sys.executable]
+    return subprocess.call([*command, *arguments], env=environment) == 0
+
+
+def install(arguments: Sequence[str]) -> int:
+    """Return the exit code."""
+    if environment := uv_environment(pip_settings()):
+        if _install_with_uv(arguments, environment):
+            return 0
+        sys.stderr.write("The installation with uv failed. Trying pip, which takes longer.\n")
+    if "--group" in arguments and (code := subprocess.call([*_PIP_INSTALL, "pip>=25.1"])):
+        return code
+    return subprocess.call([*_PIP_INSTALL, *arguments])
+
+
+def prepare_build_of_lmdb() -> None:
+    """lmdb has no wheel for Python 3.15. If the machine has no C compiler, install that of Zig.
+
+    The wheels of lmdb 1.7 for "any" Python are no way out: they compile when they are imported.
+    """
+    if not find_spec("lmdb") and not shutil.which("patch"):
+        sys.exit("error: on Python 3.15, lmdb is built with `patch`; install that, or Python 3.14")
+    if "CC" in os.environ or shutil.which(sysconfig.get_config_var("CC").split()[0]):
+        return
+    if code := install(["ziglang"]):
+        sys.exit(code)
+    compiler = shlex.join([sys.executable, "-m", "ziglang", "cc", "-mcpu=baseline"])
+    os.environ.update(CC=compiler, LDSHARED=f"{compiler} -shared")
+
+
+if __name__ == "__main__":
+    try:
+        ensure_pip()
+        if sys.version_info >= (3, 15):
+            prepare_build_of_lmdb()
+        sys.exit(install(sys.argv[1:]))
+    except subprocess.CalledProcessError as error:
+        sys.exit(f"error: {shlex.join(error.cmd)} failed\n{error.output}")
+    except KeyboardInterrupt:
+        sys.exit(130)
