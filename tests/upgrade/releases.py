@@ -6,6 +6,7 @@ environments lie in ``.venv/released/COMMIT`` and are made once; ``make clean`` 
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -31,18 +32,21 @@ def released(commit: str) -> Path:
         with tempfile.TemporaryDirectory(prefix="ottla-release-") as source:
             _run("git", "-C", ROOT, "archive", "-o", f"{source}/source.tar", commit)
             _run("tar", "-xf", f"{source}/source.tar", "-C", source)
-            _run(sys.executable, "-m", "venv", "--without-pip", environment)
-            _run(
-                *(sys.executable, "-m", "pip", "--python", environment, "install", "-q"),
-                *("--disable-pip-version-check", "-c", f"{source}/constraints.txt"),
-                *(f"{source}/clients", source),
-            )
+            _run(sys.executable, "-m", "venv", environment)
+            install = (environment / "bin/python", "-I", ROOT / "deploy/install.py")
+            _run(*install, "./clients", ".", folder=source)
         ready.touch()
     return environment / "bin" / "ottla"
 
 
-def _run(*command: object) -> None:
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True)
+def _run(*command: object, folder: str | None = None) -> None:
+    done = subprocess.run(
+        [str(word) for word in command],
+        cwd=folder,
+        env=os.environ | {"PATH": f"{PRESENT.parent}:{os.environ['PATH']}"},  # has uv
+        capture_output=True,
+        text=True,
+    )
     if done.returncode:
         raise RuntimeError(f"{' '.join(map(str, command))}: {done.stderr.strip()}")
 
