@@ -18,8 +18,10 @@ GROUP := $(VENV)/.group-
 INSTALL := $(BIN)/python -I deploy/install.py
 KAFKA_JARS := $(CURDIR)/.kafka-jars
 OBJECT_STORES := $(CURDIR)/.object-stores
+S3_SERVER := $(OBJECT_STORES)/seaweedfs/.ready
+AZURE_SERVER := $(OBJECT_STORES)/azurite/.ready
 SPRING := clients/spring-boot
-UNLESS_SHORT = $(if $(SHORT), and not long)
+PYTEST := $(BIN)/python -m pytest
 # The installation compiles nothing. The first process that imports a module does it for all others.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -55,16 +57,14 @@ down: $(READY) ## Stop the brokers; the data stays
 
 ##@ Develop
 
-PLAIN := not root and not apache_kafka and not compose and not browser and not package and not released and not typing and not object_stores
-PURE := tests/unit tests/property tests/simulation
 # Two processes collect half of these tests each. With pytest-xdist, each would collect all.
 HALF := tests/property tests/simulation tests/unit/broker/api tests/unit/controller/quorum tests/unit/storage
 in_halves = log=$$(mktemp); \
   $(1) $(HALF) -p no:cacheprovider >"$$log" 2>&1 & \
-  $(1) tests/unit $(addprefix --ignore ,$(HALF)); \
+  $(1) tests/unit $(addprefix --ignore=,$(HALF)); \
   one=$$?; wait $$!; other=$$?; cat "$$log"; rm -f "$$log"; exit $$((one | other))
-UNIT = $(BIN)/python -m pytest -q -p no:xdist -m "$(PLAIN) and not scenario"
-QUICK = $(BIN)/python -m pytest -q -p no:xdist -m "$(PLAIN) and not scenario and not process" --hypothesis-profile ottla-quick
+UNIT = $(PYTEST) -q -p no:xdist
+QUICK = $(UNIT) -m "not process" --hypothesis-profile ottla-quick
 quick: $(GROUP)format $(GROUP)test ## Check format and lint, and run the tests that need no process; TESTS=path
 	@$(BIN)/ruff format --check . || { echo "Run 'make format'."; exit 1; }
 	$(BIN)/ruff check .
@@ -75,10 +75,14 @@ WORKERS ?= 4
 PARALLEL = -n $(WORKERS) --dist loadfile
 # Only tests with the same mark xdist_group stay together.
 IN_GROUPS = -n $(WORKERS) --dist loadgroup
-test: HALF = tests/property tests/simulation
-test: $(GROUP)test ## Run the unit, property, simulation and integration tests; WORKERS=n
+test: unit integration ## Run the unit, property, simulation and integration tests; WORKERS=n
+
+unit: HALF = tests/property tests/simulation
+unit: $(GROUP)test
 	@$(call in_halves,$(UNIT))
-	$(BIN)/python -m pytest -m "$(PLAIN) and not scenario" tests $(addprefix --ignore ,$(PURE)) $(PARALLEL)
+
+integration: $(GROUP)test
+	$(PYTEST) $(PARALLEL) tests/integration
 
 check: $(GROUP)check ## Check format, lint, layers, and types for Linux, macOS and Windows
 	@$(MAKE) --no-print-directory -j 2 check-style check-linux check-darwin check-win32
@@ -121,7 +125,7 @@ install: $(GROUP)dev ## Install the tools of all targets but the benchmarks
 	@touch $(addprefix $(GROUP),format generate examples test check typing browser package)
 
 clean: ## Remove the virtual environment and caches (never data)
-	rm -rf $(VENV) $(KAFKA_JARS) $(OBJECT_STORES) .conformance-clients $(SPRING)/target .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf $(VENV) $(KAFKA_JARS) $(OBJECT_STORES) .conformance-clients $(SPRING)/target .mypy_cache .ruff_cache .pytest_cache .hypothesis .test-failures
 
 ##@ Measure and break
 
@@ -136,12 +140,12 @@ choose = $(if $(filter $(3),$(call names,$(1))),$(MAKE) --no-print-directory $(2
 
 ##@ Release
 
-package: $(GROUP)test $(GROUP)package ## Build wheels, source archives and the image, and try them outside the checkout; SHORT=1
+package: $(GROUP)test $(GROUP)package ## Build wheels, source archives and the image, and try them outside the checkout
 	rm -rf dist
 	$(BIN)/python -m build -o dist clients & $(BIN)/python -m build -o dist .; server=$$?; wait $$! && exit $$server
 	@if docker info >/dev/null 2>&1; then docker build -f deploy/Dockerfile -t ottla:$$($(BIN)/python -c 'import ottla; print(ottla.__version__)') .; \
 	else echo "No Docker engine answers: the image is left out."; fi
-	$(BIN)/python -m pytest -m "package$(UNLESS_SHORT)" $(IN_GROUPS) tests/package
+	$(PYTEST) $(IN_GROUPS) tests/package
 
 version: ## Set the version wherever it stands: NEW=0.3.0
 	perl -pi -e 's/^__version__ = .*/__version__ = "$(NEW)"/' clients/ottla/__init__.py
@@ -159,7 +163,7 @@ bench-release: $(GROUP)test #b# Throughput and latency beside the latest release
 bench-storage: $(GROUP)test #b# Measure recovery after a crash, and 2,000 partitions
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench_storage
 
-bench-archive: $(GROUP)test $(if $(filter folder,$(STORE)),,$(OBJECT_STORES)/.ready) #b# Measure backup, tiered reads and restores; ONLY=cost,latency,sustained,limit,read,restore,requests STORE=folder SHORT=1; needs micromamba and npm
+bench-archive: $(GROUP)test $(if $(filter folder,$(STORE)),,$(S3_SERVER) $(AZURE_SERVER)) #b# Measure backup, tiered reads and restores; ONLY=cost,latency,sustained,limit,read,restore,requests STORE=folder SHORT=1; needs micromamba and npm
 	@OTTLA_OBJECT_STORES=$(OBJECT_STORES) PYTHONPATH=. $(BIN)/python -m tests.benchmark.archive $(if $(ONLY),--only $(ONLY)) $(if $(STORE),--store $(STORE)) $(if $(SHORT),--short)
 
 bench-partitions: $(GROUP)test #b# Measure three brokers with many partitions; PARTITIONS=n
@@ -204,10 +208,6 @@ streams: $(GROUP)test $(KAFKA_JARS)/.ready #c# Kafka Streams exactly once under 
 upgrade: $(GROUP)test #c# Upgrade a loaded cluster from each released version to this one, and back, under kills; RELEASE=commit SEED=s
 	@PYTHONPATH=. $(BIN)/python -m tests.upgrade $(if $(RELEASE),--release $(RELEASE)) $(if $(SEED),--seed $(SEED))
 
-upgrade-test: $(GROUP)test #c# The short form of upgrade, without kills
-	@PYTHONPATH=. $(BIN)/python -m tests.upgrade.releases
-	$(BIN)/python -m pytest -m released $(PARALLEL) tests/upgrade
-
 reassign: $(GROUP)test #c# Move a loaded topic of 100 partitions to other brokers and back under kills; RATE=bytes/s WRITE=file
 	@PYTHONPATH=. $(BIN)/python -m tests.chaos.moves $(if $(RATE),--rate $(RATE)) $(if $(RECORDS),--records $(RECORDS)) $(if $(WRITE),--write $(WRITE))
 
@@ -222,7 +222,7 @@ simulate-planted: $(GROUP)test #c# Take one rule out at a time: the simulation m
 
 # Without logging: pytest would keep every line of 10,000 examples, and the tracebacks in them.
 property-long: $(GROUP)test #c# Property tests with 10,000 examples a machine; TESTS=path for some of them
-	$(BIN)/python -m pytest --hypothesis-profile=ottla-long -p no:logging --durations=0 \
+	$(PYTEST) --hypothesis-profile=ottla-long -p no:logging --durations=0 \
 	  -o faulthandler_timeout=0 \
 	  $(or $(TESTS),tests/property)
 
@@ -230,67 +230,84 @@ compatibility: $(GROUP)test $(KAFKA_JARS)/.ready #c# Run every client × scenari
 	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.conformance.compatibility \
 	  $(if $(CLIENTS),--clients $(CLIENTS)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(FRAMEWORKS),--frameworks $(FRAMEWORKS)) --out clients/COMPATIBILITY.md
 
-object-stores: $(GROUP)test $(OBJECT_STORES)/.ready #c# Test the archive on SeaweedFS (S3) and Azurite (Azure); needs micromamba and npm
-	OTTLA_OBJECT_STORES=$(OBJECT_STORES) $(BIN)/python -m pytest -m object_stores $$(grep -rlw --include 'test_*.py' object_stores tests | sort)
+# The other stages of .ci/run. Tests that load a cluster and break it run one at a time.
 
-# Campaigns that CI runs with SHORT=1
+acceptance: $(GROUP)test $(GROUP)package $(S3_SERVER) #c# Kills under load, an upgrade, a restore from S3 and the wheels, with a user's defaults; needs micromamba
+	$(PYTEST) -p no:tests.support.plugins.fast_clusters --durations=4 tests/acceptance
 
-# This test needs both cores: a broker refuses requests that have waited for 20 s.
-BURST := tests/web/test_api_faults.py::test_a_thousand_producers_at_once_on_one_broker
 scenarios: WORKERS = 3
-scenarios: $(GROUP)test #c# Long stories of faults and load on real clusters: failover, recoveries, rolling changes; SHORT=1
-	$(BIN)/python -m pytest -m "scenario and not object_stores$(UNLESS_SHORT)" $(PARALLEL) --deselect $(BURST) $$(grep -rlw --include 'test_*.py' mark.scenario tests | sort)
-	$(BIN)/python -m pytest -m scenario $(BURST)
+scenarios: $(GROUP)test #c# Long procedures of an operator on real clusters: recoveries, rolling changes
+	$(PYTEST) $(PARALLEL) tests/scenarios
+
+chaos-test: $(GROUP)test #c# Failovers under load, and the short form of each chaos campaign
+	$(PYTEST) tests/chaos
+
+load: $(GROUP)test #c# The tests that need the whole machine: bursts, and requests at the limits
+	$(PYTEST) tests/load
+
+faults: WORKERS = 3
+faults: $(GROUP)test #c# The tests that break real disks and networks; as root
+	@test "$$(id -u)" = 0 || { echo "make faults mounts file systems and makes network namespaces: run it as root"; exit 1; }
+	$(PYTEST) $(IN_GROUPS) tests/faults --ignore=tests/faults/under_load
+	$(PYTEST) tests/faults/under_load
+
+object-stores: $(GROUP)test $(S3_SERVER) $(AZURE_SERVER) #c# Test the archive on SeaweedFS (S3) and Azurite (Azure); needs micromamba and npm
+	$(PYTEST) -o faulthandler_timeout=900 tests/object_stores
+
+upgrade-test: $(GROUP)test #c# The short form of upgrade
+	$(PYTEST) tests/upgrade
 
 typing: $(GROUP)test $(GROUP)typing #c# Check the examples of the manual with strict mypy and pyright
-	$(BIN)/python -m pytest -m typing tests/integration/serving
+	$(PYTEST) tests/typing
 
-MACOS_SHORT := tests/chaos/test_compaction.py tests/chaos/test_fail_over.py::test_all_brokers_die_at_once \
-  tests/integration/test_restart_command.py::test_a_rolling_restart_fails_no_send_and_loses_no_record \
-  tests/integration/test_http.py::test_a_node_counts_what_its_clients_do
-MACOS := tests/chaos/test_compaction.py tests/chaos/test_fail_over.py \
-  $(patsubst %,tests/integration/test_%.py,http local_commands restart_command secure_cluster)
-macos: $(GROUP)test #c# The main tests in a Python that lacks what macOS lacks; SHORT=1 TESTS=path
-	$(BIN)/python -m tests.support.other_systems macos -m pytest -m "$(PLAIN)" $(PARALLEL) \
-	  $(or $(TESTS),$(if $(SHORT),$(MACOS_SHORT),$(MACOS)))
+# What `macos`, `oldest` and `newest` repeat with real clusters.
+MAIN_FAULTS := tests/chaos/test_fail_over.py::test_all_brokers_die_at_once \
+  tests/scenarios/operations/test_rolling_restart.py::test_a_rolling_restart_fails_no_send_and_loses_no_record
+MAIN_FEATURES := $(patsubst %,tests/integration/%.py,security/test_secure_cluster \
+  operations/test_http operations/test_local_commands operations/test_restart_command)
 
-ON_OLDEST = $(MAKE) --no-print-directory VENV=$(VENV)/oldest PYTHON=$(or $(OLDEST),python$(lastword $(VERSIONS)))
-oldest: $(READY) #c# The quick tests and a few with a real cluster, on the oldest supported Python; OLDEST=command; SHORT=1 leaves out the simulation
-	@$(ON_OLDEST) quick-and-cluster
+ON_MACOS = $(BIN)/python -m tests.support.machine.other_systems macos -m pytest
+macos: $(GROUP)test #c# The main tests in a Python that lacks what macOS lacks; TESTS=path
+	$(ON_MACOS) $(PARALLEL) $(or $(TESTS),$(MAIN_FEATURES))
+	$(if $(TESTS),,$(ON_MACOS) $(MAIN_FAULTS) tests/chaos/test_compaction.py)
 
-quick-and-cluster: HALF := $(filter-out $(if $(SHORT),tests/simulation),$(HALF))
+on_python = $(MAKE) --no-print-directory VENV=$(VENV)/$@ PYTHON=$(1) quick-and-cluster
+oldest: $(READY) #c# The quick tests and a few with a real cluster, on the oldest supported Python; OLDEST=command
+	@$(call on_python,$(or $(OLDEST),python$(lastword $(VERSIONS))))
+
+newest: $(READY) #c# The same on the newest supported Python; NEWEST=command
+	@$(call on_python,$(or $(NEWEST),python$(firstword $(VERSIONS))))
+
+quick-and-cluster: HALF := $(filter-out tests/simulation,$(HALF))
 quick-and-cluster: $(GROUP)test
 	@$(call in_halves,$(QUICK))
-	$(BIN)/python -m pytest -m "$(PLAIN)" $(PARALLEL) $(filter-out %/test_compaction.py,$(MACOS_SHORT))
-	$(BIN)/python -m pytest -m "$(PLAIN) and not scenario" $(PARALLEL) tests/integration/app tests/integration/serving/test_hosts.py
-
-faults: $(GROUP)test #c# The tests that break real disks and networks; as root; SHORT=1
-	@test "$$(id -u)" = 0 || { echo "make faults mounts file systems and makes network namespaces: run it as root"; exit 1; }
-	$(BIN)/python -m pytest -m "root$(UNLESS_SHORT)" $(IN_GROUPS) $$(grep -rlw --include 'test_*.py' mark.root tests | sort)
+	$(PYTEST) $(MAIN_FAULTS)
+	$(PYTEST) $(PARALLEL) $(patsubst %,tests/integration/%.py,operations/test_http serving/test_hosts \
+	  $(addprefix app/test_,calls group outages outbox sending))
 
 browser: $(GROUP)test $(GROUP)browser #c# Use the console in headless Chromium; SCREENSHOTS=1 renews those of docs/; needs chromium
-	$(if $(SCREENSHOTS),OTTLA_SCREENSHOTS=docs/screenshots) $(BIN)/python -m pytest -m browser tests/web
+	$(if $(SCREENSHOTS),OTTLA_SCREENSHOTS=docs/screenshots) $(PYTEST) tests/browser
 
 # One stack at a time: beside a second stack and its build, a container gets a twentieth of a core.
-COMPOSE = $(BIN)/python -m pytest -m "compose$(UNLESS_SHORT)" -o faulthandler_timeout=900 --durations=0
-compose: $(GROUP)test #c# Build the image, run docker-compose.yml and break it; as root where no Docker engine answers; SHORT=1
-	$(COMPOSE) tests/compose --ignore tests/compose/test_upgrade.py
+COMPOSE = $(PYTEST) -o faulthandler_timeout=900
+compose: $(GROUP)test #c# Build the image, run docker-compose.yml and break it; as root where no Docker engine answers
+	$(COMPOSE) tests/compose --ignore=tests/compose/test_upgrade.py
 	$(COMPOSE) tests/compose/test_upgrade.py
 
 # More JVMs at once starve each other on two cores.
 conformance: WORKERS = 2
-conformance: $(GROUP)test $(KAFKA_JARS)/.ready $(SPRING)/target/classpath #c# Compare with Apache Kafka itself: its tools, its files; needs java and mvn, and without SHORT=1 go
-	OTTLA_KAFKA_JARS=$(KAFKA_JARS) $(BIN)/python -m pytest tests/conformance tests/chaos/test_exactly_once.py -m "apache_kafka$(UNLESS_SHORT)" $(IN_GROUPS) --durations=20
+conformance: $(GROUP)test $(KAFKA_JARS)/.ready $(SPRING)/target/classpath #c# Compare with Apache Kafka itself: its tools, its files; needs java, mvn and go
+	OTTLA_KAFKA_JARS=$(KAFKA_JARS) $(PYTEST) $(IN_GROUPS) tests/conformance --ignore=tests/conformance/under_load
+	OTTLA_KAFKA_JARS=$(KAFKA_JARS) $(PYTEST) tests/conformance/under_load
 
 spring: $(GROUP)test $(SPRING)/target/classpath #c# Run the tests of the Spring Boot application on a cluster of their own; needs java and mvn
-	$(BIN)/python -m pytest --durations=1 tests/conformance/test_spring_boot.py tests/conformance/test_two_shops.py
+	$(PYTEST) --durations=1 tests/conformance/test_spring_boot.py tests/conformance/test_two_shops.py
 
 # Downloads
 
-# Fetch what conformance, upgrade-test and oldest need; needs java and mvn.
+# Fetch what conformance and upgrade-test need; needs java and mvn.
 downloads: $(READY) $(KAFKA_JARS)/.ready $(SPRING)/target/classpath
 	@PYTHONPATH=. $(BIN)/python -m tests.upgrade.releases
-	@$(ON_OLDEST) $(VENV)/oldest/.group-test
 
 KAFKA_POM := tests/conformance/kafka/pom.xml
 $(KAFKA_JARS)/.ready: $(KAFKA_POM)
@@ -298,10 +315,15 @@ $(KAFKA_JARS)/.ready: $(KAFKA_POM)
 	mvn -q -B -f $(KAFKA_POM) dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=$(KAFKA_JARS)
 	@touch $@
 
-$(OBJECT_STORES)/.ready:
-	rm -rf $(OBJECT_STORES)
-	micromamba create -q -y -p $(OBJECT_STORES)/seaweedfs -c conda-forge seaweedfs=4.18
-	npm install --prefix $(OBJECT_STORES)/azurite --ignore-scripts --no-audit --no-fund azurite@3.35
+$(S3_SERVER):
+	@command -v micromamba >/dev/null || { echo "The tests of S3 install SeaweedFS from conda-forge: put micromamba on the PATH."; exit 1; }
+	rm -rf $(@D)
+	micromamba create -q -y -p $(@D) -c conda-forge seaweedfs=4.18
+	@touch $@
+
+$(AZURE_SERVER):
+	rm -rf $(@D)
+	npm install --prefix $(@D) --ignore-scripts --no-audit --no-fund azurite@3.35
 	@touch $@
 
 # A test that needs no cluster makes Maven fetch all that the others need; those then run offline.

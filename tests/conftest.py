@@ -12,9 +12,14 @@ import shutil
 
 import pytest
 
-import tests.support.examples  # noqa: F401  # registers the profiles before pytest selects one
+pytest.register_assert_rewrite("tests.support", "tests.property", "tests.chaos")
 
-pytest_plugins = ["pytester", "tests.support.failures", "tests.support.fast_clusters"]
+pytest_plugins = [
+    "pytester",
+    "tests.support.examples",
+    "tests.support.plugins.failures",
+    "tests.support.plugins.fast_clusters",
+]
 
 
 def pytest_configure() -> None:

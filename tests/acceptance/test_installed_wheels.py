@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from tests.support.installed import check_command_line, check_test_cluster, create_project
+from tests.support.machine.installed import check_command_line, check_test_cluster, create_project
 from tests.support.paths import ROOT
 
 

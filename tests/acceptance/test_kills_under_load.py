@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.support.ledger import SteadyProducer, account, read_all
+from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.waiting import wait_until
 from tests.upgrade.mixed_cluster import MixedCluster
 from tests.upgrade.releases import PRESENT

@@ -5,8 +5,8 @@ from functools import partial
 from ottla.client import Admin
 from ottla.testing import Cluster
 from tests.chaos import bank
-from tests.support.object_stores import object_store
-from tests.support.restores import restore
+from tests.support.archive.object_stores import object_store
+from tests.support.archive.restores import restore
 from tests.support.waiting import wait_until
 
 TRANSFERS_MIN = 200

@@ -12,7 +12,7 @@ from ottla.testing import Cluster
 from tests.benchmark.measure import Brokers, Measure
 from tests.benchmark.requests import produce_request
 from tests.benchmark.small import Connection, drive
-from tests.support.topics import create_topic
+from tests.support.cluster.topics import create_topic
 
 TOPIC = "small"
 CONNECTIONS = 3

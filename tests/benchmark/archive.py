@@ -35,7 +35,7 @@ from ottla.testing import Cluster
 from storage.archive.stores import open_store
 from tests.benchmark.compare import librdkafka, open_loop
 from tests.benchmark.measure import Brokers, Measure, print_table
-from tests.support.object_stores import KINDS, object_store
+from tests.support.archive.object_stores import KINDS, object_store
 
 MB = 1_000_000
 LAG = "ottla.archive.lag.max.ms"

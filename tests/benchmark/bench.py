@@ -32,7 +32,7 @@ from tests.benchmark.reset import reset
 from tests.benchmark.scrape import scrape
 from tests.benchmark.small import small
 from tests.benchmark.start import start
-from tests.support.topics import create_topic
+from tests.support.cluster.topics import create_topic
 
 MB = 1_000_000
 

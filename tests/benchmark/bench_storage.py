@@ -38,7 +38,7 @@ from storage.manager import LogManager
 from storage.vfs import OsVfs
 from tests.benchmark.measure import Brokers, Measure, print_table
 from tests.benchmark.requests import produce_request, read_response
-from tests.support.topics import create_topic
+from tests.support.cluster.topics import create_topic
 
 GB = 1_000_000_000
 _TOPIC = "bench"

@@ -35,7 +35,7 @@ from ottla.client import Admin, Producer
 from ottla.client.model import NewTopic
 from ottla.testing import Cluster
 from tests.benchmark.many_partitions import SECONDS_MAX
-from tests.support import web
+from tests.support.http import web
 from tests.support.waiting import wait_until
 
 GROUPS = 1_000

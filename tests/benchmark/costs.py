@@ -21,7 +21,7 @@ from ottla.record.build import build_batch
 from ottla.testing import Cluster
 from tests.benchmark.compare import librdkafka
 from tests.benchmark.requests import produce_request, read_response
-from tests.support.topics import create_topic
+from tests.support.cluster.topics import create_topic
 
 _TOPIC = "costs"
 _PARTITIONS = 3

@@ -18,8 +18,8 @@ from collections.abc import Callable
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from tests.benchmark.measure import Brokers, Measure
-from tests.support.ledger import SteadyProducer, account, read_all
-from tests.support.topics import create_topic
+from tests.support.cluster.ledger import SteadyProducer, account, read_all
+from tests.support.cluster.topics import create_topic
 
 PAUSE_SECONDS = 30.0
 SECONDS_MAX = 60.0

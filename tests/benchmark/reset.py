@@ -10,7 +10,7 @@ from ottla.client import Admin, Producer, TransactionalProducer
 from ottla.client.quotas import QuotaEntity
 from ottla.testing import Cluster
 from tests.benchmark.measure import Measure
-from tests.support.members import KINDS, Member
+from tests.support.coordinators.members import KINDS, Member
 
 
 def reset(measures: list[Measure], tries: int) -> None:

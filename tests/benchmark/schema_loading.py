@@ -12,8 +12,8 @@ from pathlib import Path
 from ottla.client.admin import Admin
 from ottla.client.producer import Producer
 from ottla.testing import Cluster
-from tests.support import web
-from tests.support.numbered_schemas import schema_record
+from tests.support.http import web
+from tests.support.http.numbered_schemas import schema_record
 
 FIELDS = 25
 

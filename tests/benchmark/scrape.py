@@ -9,8 +9,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from ottla.testing import Cluster
 from tests.benchmark.measure import Measure
-from tests.support.commits import commit_offsets
-from tests.support.topics import create_topic
+from tests.support.cluster.topics import create_topic
+from tests.support.coordinators.commits import commit_offsets
 from tests.support.waiting import wait_until
 
 PARTITIONS = 1_000

@@ -17,7 +17,7 @@ from ottla.record.build import build_batch
 from ottla.testing import Cluster
 from tests.benchmark.measure import Brokers, Measure
 from tests.benchmark.requests import produce_request
-from tests.support.topics import create_topic
+from tests.support.cluster.topics import create_topic
 
 PARTITIONS = 3
 IN_FLIGHT = 5

@@ -18,8 +18,8 @@ import confluent_kafka
 
 from broker.api.handlers import LATER_SECONDS
 from tests.benchmark.measure import Measure
-from tests.support.shell import User, first_port
-from tests.support.topics import create_topic
+from tests.support.cluster.shell import User, first_port
+from tests.support.cluster.topics import create_topic
 
 _TEST_RUN = """
 import time

@@ -20,7 +20,7 @@ from ottla.client import Admin, Producer
 from ottla.client.model import OffsetSpec
 from ottla.testing import Cluster
 from tests.chaos.exactly_once.application import COORDINATORS, RECONNECTS
-from tests.support.restores import committed_records
+from tests.support.archive.restores import committed_records
 
 ACCOUNTS = 12
 OPENING_BALANCE = 1_000

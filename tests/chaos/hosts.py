@@ -23,7 +23,7 @@ from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.local.plan import ClusterPlan, NodePlan, SettingValue
 from ottla.testing import Cluster
 from tests.chaos.namespaces import CONTROL_GROUPS, Network, address
-from tests.support.mounts import Tmpfs
+from tests.support.machine.mounts import Tmpfs
 
 HOSTS_PREFIX = address(0)[:-1]
 CLIENT_PORT, INTERNAL_PORT, RAFT_PORT = 9092, 19092, 29092

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from tests.chaos.checker import Kind, Violation
-from tests.support.shell import OTTLA
+from tests.support.cluster.shell import OTTLA
 
 _SHOWN_BYTES = 16
 

@@ -10,8 +10,6 @@ from tests.chaos.report import summary, table
 from tests.chaos.shares.history import Cause
 from tests.chaos.shares.load import SHARE_SETTINGS
 
-pytestmark = pytest.mark.scenario
-
 SEED, ROUNDS = 39, 2
 """In these rounds each kind comes once, up to three at a time."""
 SECONDS_MAX = 120.0

@@ -20,10 +20,8 @@ import pytest
 
 from ottla.testing import Cluster
 from tests.chaos.history import Ack
-from tests.support.ledger import Ledger, SteadyProducer, account, read_all
-from tests.support.topics import create_topic
-
-pytestmark = pytest.mark.scenario
+from tests.support.cluster.ledger import Ledger, SteadyProducer, account, read_all
+from tests.support.cluster.topics import create_topic
 
 MISSED_BYTES = int(os.environ.get("OTTLA_MISSED_MB", "300")) * 1_000_000
 RECORD_BYTES = 10_000

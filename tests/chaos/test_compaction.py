@@ -6,14 +6,11 @@ from __future__ import annotations
 import shutil
 
 import confluent_kafka
-import pytest
 
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic
 from ottla.testing import Cluster
 from tests.support.waiting import attempts
-
-pytestmark = pytest.mark.scenario
 
 TOPIC = "latest"
 KEYS = 50

@@ -4,13 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.chaos.damage.machines import Machines
 from tests.chaos.damage.plan import Fault, Outage, Plan
 from tests.chaos.damage.repetition import Repetition
-
-pytestmark = pytest.mark.scenario
 
 
 def test_a_replica_that_is_elected_with_an_old_disk_costs_no_record(tmp_path: Path) -> None:

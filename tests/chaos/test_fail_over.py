@@ -15,11 +15,9 @@ import pytest
 from ottla.client.admin import Admin
 from ottla.local.health import brokers_seen
 from ottla.testing import Cluster
-from tests.support.ledger import SteadyProducer, account, read_all
-from tests.support.topics import create_topic
+from tests.support.cluster.ledger import SteadyProducer, account, read_all
+from tests.support.cluster.topics import create_topic
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.scenario
 
 
 @pytest.fixture(scope="module")

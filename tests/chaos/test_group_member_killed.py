@@ -11,10 +11,8 @@ import confluent_kafka
 import pytest
 
 from ottla.testing import Cluster
-from tests.support.topics import create_topic
+from tests.support.cluster.topics import create_topic
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.scenario
 
 MESSAGES = 3_000
 MEMBER = """

@@ -2,12 +2,8 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.chaos.listener.campaign import ROLES, SIGNALS, Plan, run
 from tests.chaos.listener.history import MODES
-
-pytestmark = pytest.mark.scenario
 
 
 def test_listeners_keep_their_guarantees_while_processes_and_brokers_die(tmp_path: Path) -> None:

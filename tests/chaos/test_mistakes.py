@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from ottla.testing import Cluster
 from tests.chaos.campaign import SETTINGS, Campaign
 from tests.chaos.report import summary
-
-pytestmark = pytest.mark.scenario
 
 SEED = 4
 """All three nodes start without their volumes, and get them back one after the other."""

@@ -14,11 +14,9 @@ from ottla.core.acls import Acl, AclPermission, Operation, PatternType, Resource
 from ottla.core.backup import RestoreRequest
 from ottla.core.errors import ProtocolError
 from ottla.testing import Cluster
-from tests.support.operating import log_directory
-from tests.support.restores import committed_records, restore
+from tests.support.archive.restores import committed_records, restore
+from tests.support.cluster.operating import log_directory
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.scenario
 
 LONG_SESSIONS = {
     "group.consumer.session.timeout.ms": 600_000,

@@ -12,8 +12,6 @@ from tests.chaos.clients import Producer, campaign_settings
 from tests.chaos.history import TopicHistory
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.scenario
-
 
 def test_no_send_fails_while_all_certificates_are_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -8,10 +8,8 @@ import time
 import pytest
 
 from ottla.testing import Cluster
-from tests.support.partition_probes import Sender, partitions
+from tests.support.cluster.partition_probes import Sender, partitions
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.scenario
 
 
 def isr(cluster: Cluster, topic: str) -> set[int]:

@@ -9,15 +9,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import confluent_kafka
-import pytest
 
 from ottla.client.admin import Admin
 from ottla.client.model import NewTopic, TopicDescription
 from ottla.record.batch import iter_headers
 from ottla.testing import Cluster
 from tests.support.waiting import attempts
-
-pytestmark = pytest.mark.scenario
 
 TOPIC = "kept"
 COUNT = 30

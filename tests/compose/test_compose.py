@@ -17,13 +17,13 @@ import httpx2
 import pytest
 
 from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
-from tests.support import web
-from tests.support.ledger import SteadyProducer, account, read_all
+from tests.support.cluster.ledger import SteadyProducer, account, read_all
+from tests.support.cluster.topics import create_topic
+from tests.support.http import web
 from tests.support.paths import ROOT
-from tests.support.topics import create_topic
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.compose, pytest.mark.xdist_group("stack")]
+pytestmark = pytest.mark.xdist_group("stack")
 
 IMAGE_BYTES_MAX = 150_000_000
 """What is added to the image of Python."""

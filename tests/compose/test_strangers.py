@@ -1,6 +1,7 @@
 """A container in the network of the cluster, without the certificate of a node.
 
-tests/integration/test_strangers.py does the same without containers, and with other certificates.
+tests/integration/security/test_strangers.py does the same without containers, and with other
+certificates.
 """
 
 from __future__ import annotations
@@ -12,10 +13,10 @@ import pytest
 
 from ottla.client.admin import Admin
 from tests.compose.stack import BROKERS, CONTROLLERS, Stack
-from tests.support.node_calls import CONTROL, RAFT, calls_as, paths_offered
-from tests.support.stranger_container import results
+from tests.compose.stranger_container import results
+from tests.support.security.node_calls import CONTROL, RAFT, calls_as, paths_offered
 
-pytestmark = [pytest.mark.compose, pytest.mark.xdist_group("stack")]
+pytestmark = pytest.mark.xdist_group("stack")
 
 STRANGER_ID = 7
 """No node of the cluster."""

@@ -14,13 +14,11 @@ import pytest
 
 from ottla.local.ports import free_ports
 from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
-from tests.support.ledger import SteadyProducer, account, read_all
-from tests.support.node_calls import calls_as
+from tests.compose.stranger_container import results
+from tests.support.cluster.ledger import SteadyProducer, account, read_all
+from tests.support.cluster.topics import create_topic
 from tests.support.paths import ROOT
-from tests.support.stranger_container import results
-from tests.support.topics import create_topic
-
-pytestmark = pytest.mark.compose
+from tests.support.security.node_calls import calls_as
 
 RELEASE = "cc8873f"
 """0.1.0, whose nodes connect without TLS."""

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.apache_kafka import ApacheKafka
-from tests.support.app_stories import BROKER_SETTINGS, STORIES, run_selected
-
-pytestmark = pytest.mark.apache_kafka
+from tests.support.app.app_stories import BROKER_SETTINGS, STORIES, run_selected
+from tests.support.kafka.apache_kafka import ApacheKafka
 
 
 @pytest.fixture(scope="module")

@@ -12,9 +12,9 @@ from tests.conformance.compatibility.outcomes import Key, Outcome, read_known
 from tests.conformance.compatibility.program import build, load_clients, places
 from tests.conformance.compatibility.run import TableRun, in_order
 from tests.conformance.compatibility.scenarios import SCENARIOS
-from tests.support.apache_kafka import JARS_VARIABLE
+from tests.support.kafka.apache_kafka import JARS_VARIABLE
 
-pytestmark = [pytest.mark.apache_kafka, pytest.mark.needs("kcat", "javac")]
+pytestmark = pytest.mark.needs("kcat", "javac")
 
 CLIENTS = ("confluent_kafka", "aiokafka", "kafka_python", "kcat", "java")
 SECONDS_MAX = 360

@@ -17,8 +17,6 @@ from ottla.testing import Cluster
 VARIABLE = "OTTLA_CONFLUENT_KAFKA_PYTHON"
 SECONDS_MAX = 380
 
-pytestmark = pytest.mark.apache_kafka
-
 
 @pytest.mark.skipif(not os.environ.get(VARIABLE), reason=f"{VARIABLE} names no checkout")
 @pytest.mark.parametrize("client", ["_sync", "_async"])

@@ -5,12 +5,8 @@ from __future__ import annotations
 from contextlib import ExitStack
 from pathlib import Path
 
-import pytest
-
 from tests.conformance.frameworks.catalog import FRAMEWORKS
 from tests.conformance.frameworks.trial import Trial
-
-pytestmark = pytest.mark.apache_kafka
 
 
 def test_faststream_loses_no_record_when_it_and_a_broker_are_killed(tmp_path: Path) -> None:

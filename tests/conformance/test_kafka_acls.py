@@ -10,10 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.apache_kafka import run_tool
-from tests.support.secured_cluster import SecuredCluster, secured_cluster
-
-pytestmark = pytest.mark.apache_kafka
+from tests.support.kafka.apache_kafka import run_tool
+from tests.support.security.secured_cluster import SecuredCluster, secured_cluster
 
 ORDERS = ("--topic", "orders")
 PREFIXED = ("--resource-pattern-type", "prefixed")

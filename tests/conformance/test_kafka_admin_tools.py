@@ -14,10 +14,8 @@ import confluent_kafka
 import pytest
 
 from ottla.testing import Cluster
-from tests.support.apache_kafka import run_tool
+from tests.support.kafka.apache_kafka import run_tool
 from tests.support.waiting import attempts, wait_until
-
-pytestmark = pytest.mark.apache_kafka
 
 CLIENT_METRICS = "org.apache.kafka.tools.ClientMetricsCommand"
 CONFIGS = "org.apache.kafka.tools.ConfigCommand"

@@ -19,8 +19,8 @@ from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
 from ottla.protocol.messages.api_versions_response import ApiVersionsResponse
 from ottla.testing import Cluster
 from tests.property.protocol_trees import SCHEMAS
-from tests.support.apache_kafka import run_tool
-from tests.support.kafka_definitions import (
+from tests.support.kafka.apache_kafka import run_tool
+from tests.support.kafka.kafka_definitions import (
     NONE,
     Difference,
     definitions,
@@ -29,8 +29,6 @@ from tests.support.kafka_definitions import (
     stable_versions,
 )
 from tests.support.paths import ROOT
-
-pytestmark = pytest.mark.apache_kafka
 
 PAGE = ROOT / "docs" / "differences.md"
 PRODUCER = "org.apache.kafka.tools.ProducerPerformance"

@@ -11,9 +11,7 @@ from subprocess import PIPE
 import pytest
 
 from broker.coordinators.groups.consumer.assignors import assign_ranges, assign_uniformly
-from tests.support.apache_kafka import java
-
-pytestmark = pytest.mark.apache_kafka
+from tests.support.kafka.apache_kafka import java
 
 GROUPS = 300
 CHANGES = 8

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.apache_kafka import run_tool
-from tests.support.sasl_cluster import (
+from tests.support.kafka.apache_kafka import run_tool
+from tests.support.security.sasl_cluster import (
     MECHANISMS,
     PASSWORD,
     PROTOCOLS,
@@ -19,8 +19,6 @@ from tests.support.sasl_cluster import (
     Secured,
     sasl_cluster,
 )
-
-pytestmark = pytest.mark.apache_kafka
 
 TOPICS = "org.apache.kafka.tools.TopicCommand"
 PERFORMANCE = "org.apache.kafka.tools.ProducerPerformance"

@@ -13,10 +13,8 @@ from ottla.local.cluster import LocalCluster
 from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports
 from ottla.local.ports import free_ports
 from ottla.testing import Cluster
-from tests.support.apache_kafka import run_tool
-from tests.support.node_settings import CLUSTER_ID
-
-pytestmark = pytest.mark.apache_kafka
+from tests.support.broker.node_settings import CLUSTER_ID
+from tests.support.kafka.apache_kafka import run_tool
 
 TOKENS = "org.apache.kafka.tools.DelegationTokenCommand"
 TOPICS = "org.apache.kafka.tools.TopicCommand"

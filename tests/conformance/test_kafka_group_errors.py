@@ -7,8 +7,6 @@ from dataclasses import fields, is_dataclass
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from ottla.client import Admin
 from ottla.client.connection import Address, Connection
 from ottla.client.options import ClientOptions
@@ -35,17 +33,15 @@ from ottla.protocol.messages import (
     unregister_controller_request,
 )
 from ottla.testing import Cluster
-from tests.support.apache_kafka import ApacheKafka
-from tests.support.consumer_driver import subscription
-from tests.support.share_group_requests import (
+from tests.support.coordinators.consumer_driver import subscription
+from tests.support.kafka.apache_kafka import ApacheKafka
+from tests.support.shares.share_group_requests import (
     alter_starts,
     delete_starts,
     describe_starts,
     share_beat,
 )
 from tests.support.waiting import attempts
-
-pytestmark = pytest.mark.apache_kafka
 
 PASSING = {
     ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,

@@ -11,11 +11,9 @@ from ottla.core.clock import SystemClock
 from storage.config import LogConfig
 from storage.manager import LogManager
 from storage.vfs import OsVfs
-from tests.support.apache_kafka import dump_log_segments
-from tests.support.disk import TOPIC_ID, append, batch, fill, marker
-from tests.support.kafka_traffic import consume, make_topic, produce_all_codecs
-
-pytestmark = pytest.mark.apache_kafka
+from tests.support.kafka.apache_kafka import dump_log_segments
+from tests.support.kafka.kafka_traffic import consume, make_topic, produce_all_codecs
+from tests.support.storage.disk import TOPIC_ID, append, batch, fill, marker
 
 EACH = 120
 SMALL_SEGMENTS = {"segment.bytes": "7000", "index.interval.bytes": "1000"}

@@ -8,9 +8,7 @@ from pathlib import Path
 import pytest
 
 from ottla.testing import Cluster
-from tests.support.apache_kafka import run_tool
-
-pytestmark = pytest.mark.apache_kafka
+from tests.support.kafka.apache_kafka import run_tool
 
 ACLS = "org.apache.kafka.tools.AclCommand"
 TOKENS = "org.apache.kafka.tools.DelegationTokenCommand"

@@ -9,9 +9,7 @@ import pytest
 from ottla.core.config_spec import ConfigSpec
 from ottla.core.group_configs import GROUP_CONFIGS, STREAMS_ASSIGNOR_NAME
 from ottla.core.topic_configs import SCHEMA_CONFIGS, TOPIC_CONFIGS
-from tests.support.apache_kafka import documented_settings
-
-pytestmark = pytest.mark.apache_kafka
+from tests.support.kafka.apache_kafka import documented_settings
 
 
 @pytest.mark.parametrize(

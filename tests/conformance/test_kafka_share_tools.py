@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from ottla.client import Admin
 from ottla.testing import Cluster
-from tests.support.apache_kafka import dump_log_segments, run_tool
-from tests.support.queue_commands import Queue
+from tests.support.kafka.apache_kafka import dump_log_segments, run_tool
+from tests.support.shares.queue_commands import Queue
 from tests.support.waiting import SECONDS_MAX
-
-pytestmark = pytest.mark.apache_kafka
 
 SHARE_GROUPS = "org.apache.kafka.tools.consumer.group.ShareGroupCommand"
 GROUPS = "org.apache.kafka.tools.GroupsCommand"

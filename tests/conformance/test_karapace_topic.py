@@ -2,16 +2,12 @@
 
 import json
 
-import pytest
-
 from ottla.testing import Cluster
-from tests.support import web
-from tests.support.karapace import karapace
-from tests.support.numbered_schemas import avro, register
+from tests.support.http import web
+from tests.support.http.karapace import karapace
+from tests.support.http.numbered_schemas import avro, register
+from tests.support.http.web import ok
 from tests.support.waiting import wait_until
-from tests.support.web import ok
-
-pytestmark = pytest.mark.apache_kafka
 
 
 def fill(http, name, number):

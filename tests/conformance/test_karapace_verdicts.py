@@ -5,16 +5,12 @@ tests/unit/conformance/test_schema_pairs.py compares Ottla with the recorded ver
 
 import json
 
-import pytest
-
 from ottla.testing import Cluster
 from tests.conformance.schema_pairs import verdicts
 from tests.conformance.schema_pairs.pairs import pairs
-from tests.support.karapace import karapace
+from tests.support.http.karapace import karapace
+from tests.support.http.web import ok
 from tests.support.waiting import wait_until
-from tests.support.web import ok
-
-pytestmark = pytest.mark.apache_kafka
 
 
 def test_karapace_gives_the_recorded_verdicts(tmp_path):

@@ -8,16 +8,14 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from ottla.cli.main import run
-from tests.support.apache_kafka import ApacheKafka
-from tests.support.kafka_traffic import (
+from tests.support.kafka.apache_kafka import ApacheKafka
+from tests.support.kafka.kafka_traffic import (
     WAIT_SECONDS_MAX,
     make_topic,
     produce_all_codecs,
     produce_transactions,
     producer,
 )
-
-pytestmark = pytest.mark.apache_kafka
 
 SEGMENTS = {"internal.segment.bytes": "5000", "index.interval.bytes": "1000"}
 

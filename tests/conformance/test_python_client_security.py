@@ -13,10 +13,8 @@ import pytest
 from ottla.client import Admin, AuthenticationError, Consumer, Producer, Security
 from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.authorization import AccessRules
-from tests.support.apache_kafka import ApacheKafka
+from tests.support.kafka.apache_kafka import ApacheKafka
 from tests.support.waiting import attempts, wait_until
-
-pytestmark = pytest.mark.apache_kafka
 
 SESSION_MS = 3_000
 LISTENER = "listener.name.sasl_plaintext"

@@ -4,12 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
-from tests.support import queue_commands
-from tests.support.apache_kafka import ApacheKafka
-
-pytestmark = pytest.mark.apache_kafka
+from tests.support.kafka.apache_kafka import ApacheKafka
+from tests.support.shares import queue_commands
 
 SETTINGS = {
     "group.streams.initial.rebalance.delay.ms": "0",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
@@ -20,8 +19,9 @@ from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, 
 from ottla.client.model import OffsetSpec
 from ottla.client.quotas import QuotaEntity
 from ottla.testing import Cluster
-from tests.support.apache_kafka import ApacheKafka, run_tool
-from tests.support.kafka_traffic import (
+from tests.support.cluster.shell import User
+from tests.support.kafka.apache_kafka import ApacheKafka, run_tool
+from tests.support.kafka.kafka_traffic import (
     WAIT_SECONDS_MAX,
     consume,
     make_topic,
@@ -29,10 +29,7 @@ from tests.support.kafka_traffic import (
     produce_transactions,
     producer,
 )
-from tests.support.shell import User
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.apache_kafka
 
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

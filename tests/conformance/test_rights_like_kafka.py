@@ -1,4 +1,4 @@
-"""Apache Kafka and Ottla require the rights in tests/support/required_rights.py, and no others."""
+"""Apache Kafka and Ottla require the rights in required_rights.py, and no others."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages.consumer_group_heartbeat_request import ConsumerGroupHeartbeatRequest
 from ottla.protocol.messages.delete_groups_request import DeleteGroupsRequest
 from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
-from tests.support.apache_kafka import ApacheKafka
-from tests.support.error_codes import error_codes
-from tests.support.required_rights import (
+from tests.support.broker.error_codes import error_codes
+from tests.support.broker.willing_broker import GROUP, MEMBER, TOPIC
+from tests.support.kafka.apache_kafka import ApacheKafka
+from tests.support.security.required_rights import (
     MISSING,
     NEW_TOPIC,
     SHARE_OPENING,
@@ -35,12 +36,9 @@ from tests.support.required_rights import (
     allowed,
     allowed_all_but,
 )
-from tests.support.secured_cluster import secured_cluster
-from tests.support.share_group_requests import share_beat
+from tests.support.security.secured_cluster import secured_cluster
+from tests.support.shares.share_group_requests import share_beat
 from tests.support.waiting import wait_until
-from tests.support.willing_broker import GROUP, MEMBER, TOPIC
-
-pytestmark = pytest.mark.apache_kafka
 
 CLIENT = "User:client"
 REFUSALS = {

@@ -21,7 +21,7 @@ from ottla.testing import Cluster
 from tests.support.paths import ROOT
 
 # Maven writes the classes that test_two_shops.py runs.
-pytestmark = [pytest.mark.apache_kafka, pytest.mark.xdist_group("spring")]
+pytestmark = pytest.mark.xdist_group("spring")
 
 APPLICATION = ROOT / "clients" / "spring-boot"
 REPORTS = APPLICATION / "target" / "surefire-reports"

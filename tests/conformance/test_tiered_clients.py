@@ -14,8 +14,7 @@ import pytest
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from tests.conformance.compatibility.program import CLIENTS, ClientProgram, build
-from tests.support.apache_kafka import java, run_tool
-from tests.support.tiered_topics import (
+from tests.support.archive.tiered_topics import (
     EARLIEST_LOCAL,
     LATEST_TIERED,
     SETTINGS,
@@ -24,9 +23,8 @@ from tests.support.tiered_topics import (
     offset_of,
     tiered_topic,
 )
+from tests.support.kafka.apache_kafka import java, run_tool
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.apache_kafka
 
 LOCAL_BYTES = 2_000_000
 RECORDS, RECORD_BYTES, PER_TRANSACTION = 6_000, 4_000, 250

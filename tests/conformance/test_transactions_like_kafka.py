@@ -12,14 +12,10 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-import pytest
-
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
-from tests.support.apache_kafka import ApacheKafka
-from tests.support.transaction_requests import TOPIC, RawProducer, Step
-
-pytestmark = pytest.mark.apache_kafka
+from tests.support.coordinators.transaction_requests import TOPIC, RawProducer, Step
+from tests.support.kafka.apache_kafka import ApacheKafka
 
 STORIES = int(os.environ.get("STORIES", "100"))
 SEED = int(os.environ.get("SEED", "1"))

@@ -20,14 +20,10 @@ from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.reader import Reader
 from ottla.testing import Cluster
 from tests.support.paths import ROOT
-from tests.support.queue_commands import ottla
+from tests.support.shares.queue_commands import ottla
 from tests.support.waiting import wait_until
 
-pytestmark = [
-    pytest.mark.apache_kafka,
-    pytest.mark.needs("mvn", "javac"),
-    pytest.mark.xdist_group("spring"),
-]
+pytestmark = [pytest.mark.needs("mvn", "javac"), pytest.mark.xdist_group("spring")]
 
 CLIENTS = ROOT / "clients"
 TOPICS = ("orders", "reservations", "stock-movements", "orders-dlt", "reservations-dlt")

@@ -20,8 +20,8 @@ from storage.inspection.report import LogReport
 from storage.log import Log
 from storage.manager import LogManager
 from storage.vfs import OsVfs
-from tests.support.apache_kafka import ApacheKafka
-from tests.support.kafka_traffic import (
+from tests.support.kafka.apache_kafka import ApacheKafka
+from tests.support.kafka.kafka_traffic import (
     WAIT_SECONDS_MAX,
     Read,
     consume,
@@ -31,8 +31,6 @@ from tests.support.kafka_traffic import (
     producer,
 )
 from tests.support.waiting import attempts
-
-pytestmark = pytest.mark.apache_kafka
 
 TOPICS = {
     "codecs": {"internal.segment.bytes": "12000", "index.interval.bytes": "1000"},

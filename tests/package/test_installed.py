@@ -12,12 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.first_application import follow, session, write_files
-from tests.support.installed import check_command_line, check_test_cluster, create_project
+from tests.support.app.first_application import follow, session, write_files
+from tests.support.cluster.shell import first_port
+from tests.support.machine.installed import check_command_line, check_test_cluster, create_project
 from tests.support.paths import ROOT
-from tests.support.shell import first_port
-
-pytestmark = pytest.mark.package
 
 README = ROOT / "README.md"
 DIST = ROOT / "dist"

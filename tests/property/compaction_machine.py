@@ -18,9 +18,9 @@ from ottla.record.batch import BatchHeader, iter_headers, iter_records
 from ottla.record.compression import Compression
 from ottla.record.control import ControlRecordType, control_record_type
 from storage.log import Log
-from tests.support.compaction import COMPACTED, CommittedLogs, compactor, keyed
-from tests.support.disk import Disk, append, marker
-from tests.support.memory_vfs import SimulatedCrash
+from tests.support.storage.compaction import COMPACTED, CommittedLogs, compactor, keyed
+from tests.support.storage.disk import Disk, append, marker
+from tests.support.storage.memory_vfs import SimulatedCrash
 
 CONFIG = replace(COMPACTED, segment_bytes=700, retention_bytes=None)
 KEYS = [b"a", b"b", b"c", b"a key longer than sixteen bytes"]

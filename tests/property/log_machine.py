@@ -30,7 +30,7 @@ from storage.log import Log
 from storage.manager import LogManager, StopState
 from storage.markers import note_batch, read_marker
 from storage.producers import ProducerState
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 TOPIC_ID = bytes(range(16))
 CONFIG = LogConfig(

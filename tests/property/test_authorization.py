@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.authorization import AccessRules
-from tests.support import simple_authorization as simple
 from tests.support.examples import examples
+from tests.support.security import simple_authorization as simple
 
 NAMES = st.sampled_from(["*", "a", "ab", "abc", "abcd", "b", "h", "hardcode"])
 PRINCIPALS = ["User:*", "User:ann", "Token:ann"]

@@ -23,9 +23,9 @@ from broker.coordinators.groups.requests import JoinResult, SyncResult
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.runtime.machine import Turn
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.consumer_driver import TOPIC, ConsumerDriver, subscription
+from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
+from tests.support.coordinators.group_driver import GROUP, PENDING, offset
 from tests.support.examples import examples
-from tests.support.group_driver import GROUP, PENDING, offset
 
 SESSION_MS = 45_000
 REBALANCE_MS = 30_000

@@ -34,10 +34,10 @@ from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import iter_records, read_header
 from ottla.record.control import ControlRecordType, control_record_type
+from tests.support.coordinators.group_driver import join_request, pending_offsets
+from tests.support.coordinators.memory_partition import MemoryPartition
 from tests.support.examples import examples
-from tests.support.group_driver import join_request, pending_offsets
 from tests.support.in_loop import turns
-from tests.support.memory_partition import MemoryPartition
 
 PARTITIONS = 6
 SESSION_MS = 10_000

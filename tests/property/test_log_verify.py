@@ -27,11 +27,11 @@ from storage.manager import LogManager
 from storage.vfs import OpenMode, read_file
 from tests.property.compaction_machine import CONFIG, CompactionMachine
 from tests.property.log_machine import LogMachine
-from tests.support.compaction import keyed
-from tests.support.disk import FOLDER, SMALL, Disk, append, fill, marker
 from tests.support.examples import examples
-from tests.support.memory_vfs import MemoryVfs
-from tests.support.read_only_vfs import ReadOnlyVfs
+from tests.support.storage.compaction import keyed
+from tests.support.storage.disk import FOLDER, SMALL, Disk, append, fill, marker
+from tests.support.storage.memory_vfs import MemoryVfs
+from tests.support.storage.read_only_vfs import ReadOnlyVfs
 
 
 def written() -> Disk:

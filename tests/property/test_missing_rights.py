@@ -20,10 +20,17 @@ from broker.api.security.session import Session
 from ottla.core.acls import WILDCARD, Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
-from tests.support.error_codes import error_codes
-from tests.support.lagging_broker import CLIENT, Broker, id_paths
-from tests.support.required_rights import CASES, MISSING, Case, Need, allowed, allowed_all_but
-from tests.support.willing_broker import GROUP, TOKEN, TOPIC, TRANSACTION
+from tests.support.broker.error_codes import error_codes
+from tests.support.broker.lagging_broker import CLIENT, Broker, id_paths
+from tests.support.broker.willing_broker import GROUP, TOKEN, TOPIC, TRANSACTION
+from tests.support.security.required_rights import (
+    CASES,
+    MISSING,
+    Case,
+    Need,
+    allowed,
+    allowed_all_but,
+)
 
 ARRIVALS = ("before", "after dispatch", "at catch-up", "never")
 """When the broker learns of the topic."""

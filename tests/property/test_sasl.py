@@ -35,10 +35,10 @@ from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
 from ottla.protocol.messages.heartbeat_response import HeartbeatResponse
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest
 from ottla.protocol.messages.sasl_handshake_request import SaslHandshakeRequest
+from tests.support.broker.transport import FakeTransport
 from tests.support.examples import examples
-from tests.support.identity_provider import message, unsecured
-from tests.support.sasl import metadata
-from tests.support.transport import FakeTransport
+from tests.support.security.identity_provider import message, unsecured
+from tests.support.security.sasl import metadata
 
 REAUTH_MS = 5_000
 RIGHT = message(unsecured())

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from ottla.core.errors import ConfigError
 from ottla.record.compression import Compression
 from ottla.search import Filter, Scan, json_path, json_text, scan
+from tests.support.client.fake_topic import FakeLog, batch, decoder, record
 from tests.support.examples import examples
-from tests.support.fake_topic import FakeLog, batch, decoder, record
 
 RECORDS = st.tuples(st.sampled_from([1, 1, 1, 7, 10**6]), st.integers(0, 20), st.integers(0, 60))
 BATCHES = st.tuples(st.lists(RECORDS, min_size=1, max_size=6), st.sampled_from(Compression))

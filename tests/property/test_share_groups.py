@@ -16,7 +16,7 @@ from broker.shares.state.operations import settle
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.examples import examples
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_group_cluster import GROUP, ShareGroupCluster, T, U
+from tests.support.shares.share_group_cluster import GROUP, ShareGroupCluster, T, U
 
 IN_THE_LOG = (
     "group_epoch",

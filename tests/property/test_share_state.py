@@ -15,7 +15,7 @@ from broker.shares.state.merging import merge
 from broker.shares.state.operations import Kind, Operation, Outcome
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.examples import examples
-from tests.support.share_states import MemoryShareStates
+from tests.support.shares.share_states import MemoryShareStates
 
 KEYS = [ShareKey("g", bytes(16), 0), ShareKey("g:ü", bytes(16), 1)]
 STORED = [state for state in DeliveryState if state is not DeliveryState.ACQUIRED]

@@ -9,8 +9,8 @@ import pytest
 
 from broker.coordinators.groups.streams.group import StreamsGroupState
 from broker.coordinators.groups.streams.topology import STANDBY
+from tests.support.coordinators.streams_driver import StreamsDriver
 from tests.support.examples import examples
-from tests.support.streams_driver import StreamsDriver
 
 
 def start(driver: StreamsDriver, source: random.Random, number: int) -> None:

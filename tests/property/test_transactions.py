@@ -26,7 +26,7 @@ from broker.coordinators.transactions.records import EPOCH_GIVEN_MAX
 from broker.coordinators.transactions.requests import NeedsProducerId, Prepared, ProducerIdentity
 from broker.coordinators.transactions.states import TransactionState as State
 from ottla.core.errors import ErrorCode
-from tests.support.transaction_driver import TransactionDriver
+from tests.support.coordinators.transaction_driver import TransactionDriver
 
 NAMES = ("x", "y")
 PARTITIONS = (("t", 0), ("t", 1), ("u", 0))

@@ -11,7 +11,7 @@ from ottla.core.identifiers import random_uuid
 from storage import marks
 from storage.checkpoints import MemoryStore
 from storage.writer import SMALL
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 FOLDER = "/logs"
 

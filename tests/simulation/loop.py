@@ -23,7 +23,7 @@ from collections.abc import Callable, Coroutine
 from enum import Enum
 from typing import Any, TypeVarTuple
 
-from tests.support.memory_vfs import SimulatedCrash
+from tests.support.storage.memory_vfs import SimulatedCrash
 
 _Ts = TypeVarTuple("_Ts")
 

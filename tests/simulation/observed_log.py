@@ -8,7 +8,7 @@ from storage.log import Append, Log
 from tests.simulation.disk import Disk
 from tests.simulation.ledger import Ledger
 from tests.simulation.records import batches_below
-from tests.support.memory_vfs import SimulatedCrash
+from tests.support.storage.memory_vfs import SimulatedCrash
 
 
 class ObservedLog(Log):

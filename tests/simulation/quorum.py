@@ -1,6 +1,6 @@
 """A quorum of voters that agree on one log, with what Raft may do to its users.
 
-The algorithm is not here (tests/support/raft_simulation.py runs the real engine); what it lets
+The algorithm is not here (support/controller/raft_simulation.py runs the real engine); what it lets
 happen is: leaders that lose their majority and learn of it late, elections that take their time,
 proposals that are lost, committed without a response, or committed by the next leader, voters that
 lag, and voters that start anew from a snapshot or from the log.

@@ -23,7 +23,13 @@ from controller.quorum import snapshot
 from controller.quorum.outcomes import Applied, Declined, Outcome
 from controller.quorum.timings import Timings
 from controller.quorum.voter_set import VoterNode
-from tests.support.raft_simulation import Clock, Simulation, Voter, address_of, virtual_time
+from tests.support.controller.raft_simulation import (
+    Clock,
+    Simulation,
+    Voter,
+    address_of,
+    virtual_time,
+)
 
 ROUNDS = 50
 NODES_MAX = 7

@@ -21,7 +21,7 @@ from controller.quorum.library import CANDIDATE, Node
 from controller.quorum.members import Members
 from controller.quorum.messages import Message
 from tests.simulation.quorum_campaign import run_seed
-from tests.support.raft_simulation import Simulation
+from tests.support.controller.raft_simulation import Simulation
 
 _append = GuardedSyncObj._append
 _install = GuardedSyncObj._install

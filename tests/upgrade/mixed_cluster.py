@@ -14,7 +14,7 @@ from ottla.core.errors import OttlaError
 from ottla.local.cluster import LocalCluster
 from ottla.local.plan import SettingValue
 from ottla.testing import Cluster
-from tests.support.shell import first_port
+from tests.support.cluster.shell import first_port
 from tests.upgrade.releases import PRESENT
 
 NODES = 3

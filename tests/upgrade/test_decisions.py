@@ -23,7 +23,7 @@ from tests.upgrade.decide import COMMAND, SNAPSHOT
 from tests.upgrade.decisions import Commands, differences
 from tests.upgrade.releases import PRESENT, RELEASES, released
 
-pytestmark = [pytest.mark.released, pytest.mark.parametrize("release", RELEASES)]
+pytestmark = pytest.mark.parametrize("release", RELEASES)
 
 NODES = (1, 2, 3)
 VALUES = (

@@ -4,7 +4,7 @@ Linux runs everything. macOS runs everything too, with the substitutes that the 
 describe. Windows runs clients and applications, but no nodes (`require_posix`).
 
 Features are detected one by one, not by the name of the system: a sandbox may hide /proc, and the
-tests remove features to imitate the other systems (tests/support/other_systems.py).
+tests remove features to imitate the other systems (tests/support/machine/other_systems.py).
 """
 
 from __future__ import annotations

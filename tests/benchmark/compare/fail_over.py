@@ -10,7 +10,7 @@ from ottla.client.model import NewTopic
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.benchmark.compare.samples import Measure
 from tests.benchmark.compare.session import QUIET, Session
-from tests.support.ledger import SteadyProducer
+from tests.support.cluster.ledger import SteadyProducer
 
 LEADER = Measure(
     "fail-over/leader", "kill -9 of a leader → all partitions accept writes", "s", True, 0.2

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from ottla.local.ports import free_ports
 from tests.benchmark.compare.system import NODES, System
-from tests.support.apache_kafka import JARS_VARIABLE
-from tests.support.certificates import Authority
+from tests.support.kafka.apache_kafka import JARS_VARIABLE
+from tests.support.security.certificates import Authority
 
 HEAP = ("-Xmx1G", "-Xms1G")
 JVM = (

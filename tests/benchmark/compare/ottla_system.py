@@ -11,8 +11,8 @@ from ottla.local.cluster import LocalCluster
 from ottla.local.launcher import Launcher, shared_launcher
 from ottla.local.plan import ClusterPlan, plan_ports
 from tests.benchmark.compare.system import NODES, System, cpu_seconds_of
-from tests.support.certificates import Authority
-from tests.support.shell import first_port
+from tests.support.cluster.shell import first_port
+from tests.support.security.certificates import Authority
 
 TLS_PORT_DISTANCE = 500
 

@@ -14,7 +14,7 @@ from controller.commands import apply
 from controller.generated import metadata_pb2 as pb
 from controller.state import ClusterState
 from ottla.protocol.messages.metadata_response import MetadataResponse, MetadataResponseTopic
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 _PARTITIONS_PER_TOPIC = 100
 _TOPICS_TRACED = 100  # tracing allocations is slow

@@ -15,7 +15,7 @@ from tests.benchmark.scale import load
 from tests.benchmark.scale.cgroups import CpuController
 from tests.benchmark.scale.cluster import GrowingCluster
 from tests.benchmark.scale.figures import Idle, Point
-from tests.support.ledger import SteadyProducer
+from tests.support.cluster.ledger import SteadyProducer
 
 BROKERS = (1, 2, 3, 6, 9)
 PARTITIONS_PER_BROKER = 8

@@ -25,7 +25,7 @@ from tests.chaos.availability import longest_gap
 from tests.chaos.hosts import HostedCluster
 from tests.chaos.namespaces import Drop, Network, cut_off
 from tests.chaos.report import told_by_logs
-from tests.support.topics import create_topic
+from tests.support.cluster.topics import create_topic
 from tests.support.waiting import wait_until
 
 FAULT_SECONDS_MIN = 4.0

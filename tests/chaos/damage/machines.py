@@ -15,7 +15,7 @@ from ottla.local.plan import SettingValue
 from ottla.testing import Cluster
 from tests.chaos.damage.plan import Fault
 from tests.chaos.hosts import faketime_library
-from tests.support.mounts import Ext4
+from tests.support.machine.mounts import Ext4
 
 NODES = (1, 2, 3)
 DISK_MB = 256

@@ -17,7 +17,7 @@ from tests.chaos.damage.load import Load
 from tests.chaos.damage.machines import NODES, Machines
 from tests.chaos.damage.plan import Fault, Outage, Plan
 from tests.chaos.damage.results import Result
-from tests.support.mounts import MOUNT_OPTIONS
+from tests.support.machine.mounts import MOUNT_OPTIONS
 from tests.support.waiting import WaitTimeoutError, wait_until
 
 JUMPS_SECONDS = (-3_000, -300, -10, 10, 300, 7_200, 3 * 86_400)

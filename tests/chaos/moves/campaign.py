@@ -24,7 +24,7 @@ from tests.chaos.checker import Kind, Violation, check_acknowledgement_order, ch
 from tests.chaos.clients import MESSAGE_TIMEOUT_MS, Producer, read_to_the_end
 from tests.chaos.history import TopicHistory
 from tests.chaos.moves.counted import EVERY_SECONDS, RECEIVED, WINDOW_SECONDS, Counted
-from tests.support.shell import OTTLA
+from tests.support.cluster.shell import OTTLA
 from tests.support.waiting import wait_until
 
 TOPIC = "loaded"

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.chaos.exactly_once.application import GROUP, INPUT, OUTPUT
-from tests.support.apache_kafka import JARS_VARIABLE, STOP_SECONDS_MAX, TOOL_SECONDS_MAX
+from tests.support.kafka.apache_kafka import JARS_VARIABLE, STOP_SECONDS_MAX, TOOL_SECONDS_MAX
 
 SESSION_MS = 6_000
 HEARTBEAT_MS = 500

@@ -15,7 +15,7 @@ from tests.conformance.compatibility.run import TableRun, in_order
 from tests.conformance.compatibility.scenarios import SCENARIOS
 from tests.conformance.frameworks.catalog import FRAMEWORKS
 from tests.conformance.frameworks.table import run_row, section, split_page
-from tests.support.apache_kafka import JARS_VARIABLE
+from tests.support.kafka.apache_kafka import JARS_VARIABLE
 
 _ERRORS_SHOWN = 1_500
 

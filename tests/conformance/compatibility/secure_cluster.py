@@ -18,7 +18,7 @@ from ottla.client.producer import Producer
 from ottla.core.acls import WILDCARD, Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.local.plan import CERTIFICATES
 from ottla.testing import Cluster
-from tests.support.identity_provider import AUDIENCE, ISSUER, IdentityProvider
+from tests.support.security.identity_provider import AUDIENCE, ISSUER, IdentityProvider
 
 RIGHTS = (
     (ResourceType.TOPIC, "open", Operation.WRITE),

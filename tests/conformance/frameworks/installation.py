@@ -15,7 +15,7 @@ from tests.conformance.compatibility.program import (
     build,
     places,
 )
-from tests.support.apache_kafka import JARS_VARIABLE
+from tests.support.kafka.apache_kafka import JARS_VARIABLE
 
 PROGRAMS = Path(__file__).with_name("programs")
 KARAPACE_VARIABLE = "OTTLA_KARAPACE"

@@ -15,7 +15,7 @@ from ottla.app.engine.bookmark import Bookmark
 from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
-from tests.support.app_stories import BROKER_SETTINGS, Scene
+from tests.support.app.app_stories import BROKER_SETTINGS, Scene
 from tests.support.waiting import async_wait_until, attempts
 
 LATEST = {"auto.offset.reset": "latest"}

@@ -12,7 +12,7 @@ from prometheus_client import REGISTRY
 
 from ottla.app import Record
 from ottla.testing import Cluster
-from tests.support.app_stories import Scene, assert_complete_and_in_key_order
+from tests.support.app.app_stories import Scene, assert_complete_and_in_key_order
 from tests.support.waiting import async_wait_until
 
 

@@ -19,8 +19,8 @@ from ottla.app.relay.publisher import Publisher
 from ottla.app.relay.tables import INSERT, NewEvent, Tables
 from ottla.client import Admin
 from ottla.testing import Cluster
+from tests.support.app.postgres import PG_CTL, Postgres
 from tests.support.paths import ROOT
-from tests.support.postgres import PG_CTL, Postgres
 from tests.support.waiting import wait_until
 
 TABLES = """

@@ -14,8 +14,8 @@ import pytest
 
 from ottla.app import App, Record, SendError
 from ottla.testing import Cluster
-from tests.support import app_surroundings
-from tests.support.app_sending import SLOW_SURROUNDINGS, check_surroundings, committed, values
+from tests.support.app import app_surroundings
+from tests.support.app.app_sending import SLOW_SURROUNDINGS, check_surroundings, committed, values
 
 
 @pytest.fixture(scope="module")

@@ -3,8 +3,8 @@ README's commands."""
 
 import re
 
-from tests.support.first_application import session, write_files
-from tests.support.manual_project import MANUAL, project
+from tests.support.app.first_application import session, write_files
+from tests.support.app.manual_project import MANUAL, project
 from tests.support.paths import ROOT
 
 README = ROOT / "README.md"

@@ -22,7 +22,7 @@ from starlette.testclient import TestClient
 from ottla.app import Answer, App, Avro, Record
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
-from tests.support.schema_registry import local_registry
+from tests.support.http.schema_registry import local_registry
 from tests.support.waiting import wait_until
 
 TRACE_ID = 0xABC

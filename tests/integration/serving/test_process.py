@@ -12,7 +12,7 @@ import pytest
 
 from ottla.client import Admin, Producer
 from ottla.local.ports import free_ports
-from tests.support.shell import Terminal, User, wait_gone
+from tests.support.cluster.shell import Terminal, User, wait_gone
 from tests.support.waiting import wait_until
 
 SOURCE = """

@@ -13,9 +13,7 @@ from confluent_kafka import KafkaException
 from ottla.client import Admin
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
-from tests.support.confluent_share_worker import work, worker
-from tests.support.members import KINDS, Member
-from tests.support.one_partition import (
+from tests.support.cluster.one_partition import (
     SECONDS_MAX,
     consumer_of,
     first_record,
@@ -25,7 +23,9 @@ from tests.support.one_partition import (
     send,
     write,
 )
-from tests.support.queue_commands import Queue
+from tests.support.coordinators.members import KINDS, Member
+from tests.support.shares.confluent_share_worker import work, worker
+from tests.support.shares.queue_commands import Queue
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.default_leases

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from tests.support.code_blocks import blocks
+from tests.support.cluster.code_blocks import blocks
+from tests.support.cluster.shell import BIN
 from tests.support.paths import ROOT
-from tests.support.shell import BIN
 from tests.support.waiting import SECONDS_MAX
 
 PAGE = ROOT / "docs" / "testing.md"

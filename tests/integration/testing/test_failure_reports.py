@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.failures import FOLDER
 from tests.support.paths import ROOT
+from tests.support.plugins.failures import FOLDER
 
 FAILING = """
 import os

@@ -16,14 +16,14 @@ from ottla.client.quotas import QuotaEntity
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, OttlaError
 from ottla.testing import Cluster
-from tests.support.members import KINDS, Member
-from tests.support.one_partition import (
+from tests.support.cluster.one_partition import (
     SECONDS_MAX,
     consumer_of,
     first_record,
     open_transaction,
     write,
 )
+from tests.support.coordinators.members import KINDS, Member
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.default_leases

@@ -10,7 +10,7 @@ from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from ottla.app import App, Avro, SendError
 from ottla.client import Admin
 from ottla.testing import Cluster
-from tests.support.registry_app import Order, checker, subjects_after_a_run
+from tests.support.app.registry_app import Order, checker, subjects_after_a_run
 
 
 @pytest.fixture(autouse=True)

@@ -19,7 +19,7 @@ from ottla.protocol.messages.describe_delegation_token_request import DescribeDe
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.testing import Cluster
 from tests.support.in_loop import in_loop
-from tests.support.sasl_client import Client, log_in
+from tests.support.security.sasl_client import Client, log_in
 
 SETTINGS = {
     "delegation.token.secret.key": "the key of this test",

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from tests.support.memory_store import MemoryStore
+from tests.support.archive.memory_store import MemoryStore
 
 if TYPE_CHECKING:
     from tests.simulation.archive.world import ArchiveWorld

@@ -61,11 +61,11 @@ from ottla.protocol.messages.share_group_heartbeat_request import ShareGroupHear
 from ottla.protocol.messages.streams_group_describe_request import StreamsGroupDescribeRequest
 from ottla.protocol.messages.sync_group_request import SyncGroupRequest, SyncGroupRequestAssignment
 from storage.time_slicing import run_coroutine
-from tests.support.group_cluster import PARTITIONS, GroupCluster, index_of
-from tests.support.group_driver import join_request
-from tests.support.group_handlers import services_of
-from tests.support.memory_partition import MemoryPartition
-from tests.support.share_broker import ShareBroker
+from tests.support.coordinators.group_cluster import PARTITIONS, GroupCluster, index_of
+from tests.support.coordinators.group_driver import join_request
+from tests.support.coordinators.group_handlers import services_of
+from tests.support.coordinators.memory_partition import MemoryPartition
+from tests.support.shares.share_broker import ShareBroker
 from tests.support.turns.measuring import Meter, case, exchange, frame_of, serving
 from tests.support.waiting import async_wait_until
 

@@ -22,9 +22,9 @@ from ottla.core.acls import Acl, AclPermission, Operation, PatternType, Resource
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey, api_spec
-from tests.support.cluster_states import CLUSTER
-from tests.support.deciding_controller import DecidingController
-from tests.support.node_settings import node_settings
+from tests.support.broker.deciding_controller import DecidingController
+from tests.support.broker.node_settings import node_settings
+from tests.support.controller.cluster_states import CLUSTER
 from tests.support.turns.measuring import Meter, Response
 
 PARTITIONS = 100_000

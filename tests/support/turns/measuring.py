@@ -28,7 +28,7 @@ from storage.time_slicing import GC_THRESHOLDS
 Case = Callable[["Meter"], Coroutine[Any, Any, None]]
 CASES: dict[Case, tuple[ApiKey, ...]] = {}
 LISTENER = "P"
-"""The listener of the brokers in tests.support.cluster_states."""
+"""The listener of the brokers in tests.support.controller.cluster_states."""
 
 
 def case(*api_keys: ApiKey) -> Callable[[Case], Case]:

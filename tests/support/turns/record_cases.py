@@ -21,7 +21,7 @@ from ottla.protocol.messages.produce_request import (
 )
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 from tests.support.turns.measuring import Meter, case
 from tests.support.waiting import async_wait_until
 from tests.unit.broker.replication.replication_support import Host

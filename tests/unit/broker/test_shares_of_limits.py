@@ -17,7 +17,7 @@ from broker.http.routes import HttpRequest
 from broker.web.threads import Threads
 from ottla.core.scram import ScramMechanism
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_broker import ShareBroker, Worker, errors
+from tests.support.shares.share_broker import ShareBroker, Worker, errors
 from tests.support.waiting import SECONDS_MAX
 
 MIB = 1024 * 1024

@@ -24,7 +24,7 @@ from tests.chaos.history import (
     identity_of,
     key_and_number,
 )
-from tests.support.ledger import account
+from tests.support.cluster.ledger import account
 
 KEY = 7
 PLACE = ("topic", 0)

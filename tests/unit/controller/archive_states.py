@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from controller.generated import metadata_pb2 as pb
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 from tests.unit.controller.topic_deletions import delete
 
 ID, OTHER, SOURCE = b"t" * 16, b"o" * 16, b"s" * 16

@@ -15,7 +15,7 @@ from controller.settings import ControllerSettings
 from controller.state_machine import Crossing, MetadataStateMachine
 from controller.upgrades import FIRST_RELEASE, THIS_RELEASE
 from ottla.core.clock import ManualClock
-from tests.support.memory_metadata_log import MemoryQuorum, MemoryVoter
+from tests.support.controller.memory_metadata_log import MemoryQuorum, MemoryVoter
 from tests.support.waiting import SECONDS_MAX
 
 CLUSTER = "a" * 22

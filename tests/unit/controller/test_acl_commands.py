@@ -22,7 +22,7 @@ from ottla.core.acls import (
     ResourceType,
 )
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 ORDERS = Acl(
     ResourceType.TOPIC,

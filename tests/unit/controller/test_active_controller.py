@@ -11,7 +11,7 @@ from controller.quorum.first_users import new_user
 from controller.rules import rules_of
 from controller.state_machine import Event
 from ottla.core.errors import ConfigError, ErrorCode
-from tests.support.controllers import CLUSTER, ControllerHarness, running_controller
+from tests.support.controller.controllers import CLUSTER, ControllerHarness, running_controller
 from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 

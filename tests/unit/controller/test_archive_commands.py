@@ -9,7 +9,7 @@ from controller.codec import decode_snapshot, encode_snapshot
 from controller.generated import metadata_pb2 as pb
 from controller.state import TOPIC, ArchiveHead, Restore
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 from tests.unit.controller.archive_states import (
     ID,
     OTHER,

@@ -26,7 +26,7 @@ from controller.state_machine import Applied, Restored
 from controller.user_commands import NAME_CHARACTERS_MAX, SALT_BYTES_MAX
 from ottla.core.config_spec import VALUE_CHARACTERS_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 GRPC_DEFAULT_BYTES_MAX = 4 << 20
 """What a receiver takes unless its options say otherwise: brokers of the first release."""

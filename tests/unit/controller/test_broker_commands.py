@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import CLUSTER, Cluster
+from tests.support.controller.cluster_states import CLUSTER, Cluster
 
 
 def take_office(cluster: Cluster, epoch: int, controller: int = 1, **options: object) -> pb.Result:

@@ -28,7 +28,7 @@ from controller.state import (
     TopicRemoved,
 )
 from ottla.core.errors import ConfigError, DecodeError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 TOPIC = b"t" * 16
 LED = PartitionMetadata(TOPIC, 3, (1, 2, 0), (1, 2), 0, 4, 5, (0,), (), (), (2,), (1,))

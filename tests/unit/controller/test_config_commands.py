@@ -5,7 +5,7 @@ import pytest
 from controller import config_commands
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 APPEND, SUBTRACT = pb.CONFIG_OPERATION_APPEND, pb.CONFIG_OPERATION_SUBTRACT
 

@@ -4,7 +4,7 @@ from controller.commands import apply, decide
 from controller.generated import metadata_pb2 as pb
 from controller.state import ClusterState
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 
 def test_deciding_changes_nothing_and_applying_does() -> None:

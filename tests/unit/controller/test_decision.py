@@ -8,7 +8,7 @@ from controller.decision import partition_changes, refused, registered, topic_ch
 from controller.elections import ElectionRules, Electorate, elect
 from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata, PartitionsChanged
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 
 def test_refusals_carry_code_and_sentence() -> None:

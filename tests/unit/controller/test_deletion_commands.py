@@ -8,7 +8,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.state import TOPIC
 from ottla.core.deleted_topics import deleted_name
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 from tests.unit.controller.topic_deletions import delete, undelete
 
 

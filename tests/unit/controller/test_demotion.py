@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 
 def demote(cluster: Cluster, broker: int | str, value: str | None = "true") -> pb.Result:

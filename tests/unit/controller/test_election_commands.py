@@ -4,7 +4,7 @@ import pytest
 
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 
 def cluster_with_topic() -> Cluster:

@@ -8,7 +8,7 @@ from controller.features import finalized_levels
 from controller.generated import metadata_pb2 as pb
 from controller.rules import LEVEL_MAX, RULES_FEATURE, rules_of
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 TRANSACTIONS = "transaction.version"
 

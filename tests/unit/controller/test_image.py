@@ -5,7 +5,7 @@ import asyncio
 from controller.image import MetadataImage, Signal
 from controller.state import BrokerRegistration, ControllerInOffice, ProducerIdsAllocated
 from controller.state_machine import Applied, Restored
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 
 def applied(index: int, *numbers: int) -> Applied:

@@ -11,8 +11,8 @@ from controller.service import ControllerService
 from controller.settings import ControllerSettings
 from controller.state_machine import Crossing, MetadataStateMachine
 from ottla.core.clock import ManualClock
+from tests.support.controller.memory_metadata_log import MemoryQuorum, MemoryVoter
 from tests.support.in_loop import in_loop
-from tests.support.memory_metadata_log import MemoryQuorum, MemoryVoter
 
 
 @pytest.mark.parametrize(("winner", "wait_ms"), [(1, 60_000), (2, 1), (None, 1)])

@@ -4,7 +4,7 @@ import pytest
 
 from controller.elections import awaited_directories
 from controller.generated import metadata_pb2 as pb
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 CLEAN, UNCLEAN = pb.STOP_STATE_CLEAN, pb.STOP_STATE_UNCLEAN
 

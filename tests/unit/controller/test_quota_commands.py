@@ -7,7 +7,7 @@ from controller.codec import decode_snapshot, encode_snapshot, quota_entity_mess
 from controller.generated import metadata_pb2 as pb
 from controller.state import QuotaEntity
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 Wanted = tuple[QuotaEntity, dict[str, float | None]]
 USER: QuotaEntity = (("user", "u"),)

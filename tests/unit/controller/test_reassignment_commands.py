@@ -5,7 +5,7 @@ import pytest
 from controller.generated import metadata_pb2 as pb
 from controller.state import PartitionMetadata
 from ottla.core.errors import ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 
 def cluster_of(brokers: int, *replicas: int, min_insync: int = 2) -> Cluster:

@@ -14,7 +14,7 @@ from controller.registrations import (
     check_id_is_free,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 OWN, OTHER = bytes([1] * 16), bytes([9] * 16)
 

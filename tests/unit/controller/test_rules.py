@@ -14,7 +14,7 @@ from ottla.core.broker_configs import DEFAULT_ONLY_BROKER_CONFIGS, RUN_TIME_BROK
 from ottla.core.config_spec import VALUE_CHARACTERS_MAX
 from ottla.core.errors import ErrorCode
 from ottla.core.topic_configs import TOPIC_CONFIGS
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 THROTTLED = "leader.replication.throttled.replicas"
 

@@ -14,7 +14,7 @@ from controller.state import (
     TopicRemoved,
 )
 from ottla.core.errors import InvariantError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 TOPIC = b"t" * 16
 

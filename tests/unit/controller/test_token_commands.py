@@ -11,7 +11,7 @@ from controller.commands import check_bounds
 from controller.generated import metadata_pb2 as pb
 from controller.state import DelegationToken
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 ALICE, BOB, CAROL, DAVE = (f"User:{name}" for name in ("alice", "bob", "carol", "dave"))
 NOW, LIFETIME, RENEWAL = 1_000_000, 1_000, 100

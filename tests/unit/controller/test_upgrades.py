@@ -13,7 +13,7 @@ from controller.rules import LEVEL_MAX, RULES_FEATURE, rules_of
 from controller.state_machine import Crossing, MetadataStateMachine
 from controller.upgrades import FIRST_RELEASE, THIS_RELEASE, Software, finalize_fault
 from ottla.core.errors import ConfigError, ErrorCode
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 from tests.unit.controller.service_harness import (
     CLUSTER,
     of_first_release,

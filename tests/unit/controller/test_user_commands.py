@@ -9,7 +9,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.state import ClusterState
 from ottla.core.errors import ErrorCode
 from ottla.core.scram import ScramCredential, ScramMechanism
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 SHA_256, SHA_512 = ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512
 CREDENTIAL = ScramCredential(b"salt", b"stored", b"server", 4096)

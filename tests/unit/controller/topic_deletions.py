@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from controller.generated import metadata_pb2 as pb
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 
 def delete(cluster: Cluster, name: str = "t", undelete_ms: int = 100) -> pb.TopicResult:

@@ -12,7 +12,7 @@ from ottla.cli.main import run
 from ottla.core.clock import ManualClock
 from storage.manager import LogManager
 from storage.vfs import OsVfs
-from tests.support.disk import SMALL, TOPIC_ID, fill
+from tests.support.storage.disk import SMALL, TOPIC_ID, fill
 
 LOG = "00000000000000000000.log"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ottla.record.build import build_batch
 from storage.log import Append
-from tests.support.disk import Disk, append
+from tests.support.storage.disk import Disk, append
 
 
 def test_batches_of_one_transaction_are_no_retries_of_each_other() -> None:

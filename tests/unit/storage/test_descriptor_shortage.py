@@ -9,7 +9,7 @@ import pytest
 
 from ottla.core.errors import ProtocolError
 from storage.log import Log
-from tests.support.disk import TOPIC_ID, Disk, fill
+from tests.support.storage.disk import TOPIC_ID, Disk, fill
 
 ALWAYS = 1_000_000
 

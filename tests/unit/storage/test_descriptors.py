@@ -5,7 +5,7 @@ import errno
 import pytest
 
 from storage.descriptors import PAUSE_MS, WAIT_MS_MAX, with_descriptors
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 
 @pytest.fixture(autouse=True)

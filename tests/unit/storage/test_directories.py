@@ -18,7 +18,7 @@ from storage.directory import LogDirectory
 from storage.manager import LogManager
 from storage.marks import MarkState
 from storage.vfs import OsVfs
-from tests.support.disk import SMALL, TOPIC_ID, fill
+from tests.support.storage.disk import SMALL, TOPIC_ID, fill
 
 CHECKPOINT = LogCheckpoint(7, 7, 0, ())
 

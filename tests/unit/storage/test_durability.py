@@ -6,8 +6,8 @@ from storage.checkpoints import Checkpoints, LogKey, MemoryStore
 from storage.durability import Durability
 from storage.segment import Segment
 from storage.vfs import OpenMode
-from tests.support.disk import Disk, fill
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.disk import Disk, fill
+from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import SECONDS_MAX
 
 KEY = LogKey(b"d" * 16, b"t" * 16, 0)

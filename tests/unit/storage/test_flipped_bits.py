@@ -13,7 +13,7 @@ from storage.config import LogConfig
 from storage.errors import LogDamaged
 from storage.lmdb_store import LmdbStore
 from storage.vfs import OpenMode
-from tests.support.disk import Disk, batch, fill
+from tests.support.storage.disk import Disk, batch, fill
 
 SIZE = len(batch())
 OFFSET, EPOCH = 7, 15  # the lowest bytes of these fields

@@ -6,7 +6,7 @@ from storage import names
 from storage.directory import LogDirectory, StopState
 from storage.folders import Folders
 from storage.vfs import OpenMode, read_file
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 ID, OTHER = bytes(range(16)), bytes(range(1, 17))
 

@@ -19,7 +19,7 @@ from storage.errors import LogDamaged
 from storage.lmdb_store import LmdbStore
 from storage.manager import LogManager
 from storage.vfs import OsVfs
-from tests.support.disk import TOPIC_ID, append, batch, fill, marker
+from tests.support.storage.disk import TOPIC_ID, append, batch, fill, marker
 
 LOCKS = {".lock", "lock.mdb"}
 LOG = "t-0"

@@ -15,7 +15,7 @@ from storage.housekeeping import (
     RETENTION_INTERVAL_MS,
 )
 from storage.log import Log
-from tests.support.disk import TOPIC_ID, Disk, append, batch, fill
+from tests.support.storage.disk import TOPIC_ID, Disk, append, batch, fill
 
 
 def test_rolled_segments_are_flushed_and_checkpointed() -> None:

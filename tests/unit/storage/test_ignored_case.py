@@ -7,7 +7,7 @@ from ottla.core.errors import ProtocolError
 from storage.checkpoints import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.manager import LogManager
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 
 class IgnoringCase(MemoryVfs):

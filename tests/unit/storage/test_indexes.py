@@ -15,7 +15,7 @@ from storage.indexes import (
     save_entries,
 )
 from storage.vfs import OpenMode, read_file
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 BASE = 1_000
 

@@ -19,7 +19,7 @@ from storage.free_space import HOLD_MS
 from storage.log import Append, Log, LogConfig, TimestampType
 from storage.manager import LogManager
 from storage.vfs import OsVfs
-from tests.support.disk import (
+from tests.support.storage.disk import (
     SMALL,
     TOPIC_ID,
     Disk,

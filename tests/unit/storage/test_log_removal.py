@@ -10,8 +10,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.config import LogConfig
 from storage.errors import DiskFull
 from storage.log import Log
-from tests.support.disk import Disk, append, batch, fill, marker, read_all, replicated
-from tests.support.memory_vfs import SimulatedCrash
+from tests.support.storage.disk import Disk, append, batch, fill, marker, read_all, replicated
+from tests.support.storage.memory_vfs import SimulatedCrash
 
 
 def offsets(log: Log) -> list[int]:

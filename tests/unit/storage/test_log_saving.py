@@ -8,7 +8,7 @@ import pytest
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.log import Log
-from tests.support.disk import FOLDER, Disk, fill, read_all
+from tests.support.storage.disk import FOLDER, Disk, fill, read_all
 
 
 def offsets(log: Log) -> list[int]:

@@ -12,8 +12,8 @@ from storage.checkpoints import Checkpoints, MemoryStore
 from storage.lookups import when_cached
 from storage.manager import LogManager
 from storage.vfs import NotCached, OsVfs, from_cache, is_cached, real
-from tests.support.disk import SMALL, TOPIC_ID, fill
-from tests.support.page_cache import FakePageCache
+from tests.support.storage.disk import SMALL, TOPIC_ID, fill
+from tests.support.storage.page_cache import FakePageCache
 
 END = 30
 

@@ -19,8 +19,8 @@ from storage.housekeeping import (
 )
 from storage.manager import LogManager, StopState
 from storage.vfs import OpenMode, OsVfs
-from tests.support.disk import FOLDER, SMALL, TOPIC_ID, Disk, fill
-from tests.support.memory_vfs import MemoryFile, MemoryVfs
+from tests.support.storage.disk import FOLDER, SMALL, TOPIC_ID, Disk, fill
+from tests.support.storage.memory_vfs import MemoryFile, MemoryVfs
 from tests.support.waiting import SECONDS_MAX
 
 OTHER_ID = bytes(range(1, 17))

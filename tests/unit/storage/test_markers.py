@@ -8,7 +8,7 @@ from ottla.record.build import build_batch
 from ottla.record.control import ControlRecordType, control_record_key
 from storage.markers import Marker, note_batch, read_marker
 from storage.producers import ProducerState
-from tests.support.disk import batch, marker
+from tests.support.storage.disk import batch, marker
 
 
 def test_a_marker_is_read() -> None:

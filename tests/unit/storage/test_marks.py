@@ -11,7 +11,7 @@ from storage import marks
 from storage.directory import StopState
 from storage.marks import MarkState, MetaProperties
 from storage.vfs import OpenMode, read_file
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 META = MetaProperties("cluster", 3, bytes(range(16)))
 

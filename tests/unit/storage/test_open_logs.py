@@ -13,7 +13,7 @@ import pytest
 import storage.manager
 from storage.log import Log
 from storage.open_logs import RetiredFolders
-from tests.support.disk import SMALL, Disk
+from tests.support.storage.disk import SMALL, Disk
 
 
 @pytest.fixture

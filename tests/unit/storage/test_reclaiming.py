@@ -13,8 +13,8 @@ import pytest
 from storage.config import LogConfig
 from storage.errors import DiskFull
 from storage.log import Log
-from tests.support.disk import FOLDER, TOPIC_ID, Disk, append, batch, fill, marker, read_all
-from tests.support.memory_vfs import SimulatedCrash
+from tests.support.storage.disk import FOLDER, TOPIC_ID, Disk, append, batch, fill, marker, read_all
+from tests.support.storage.memory_vfs import SimulatedCrash
 
 KEEP_ALL = LogConfig(retention_ms=None)
 RECORD_BYTES = 10_000

@@ -13,7 +13,7 @@ from storage.errors import LogDamaged
 from storage.log import Log
 from storage.scan import walk_headers
 from storage.vfs import OpenMode
-from tests.support.disk import (
+from tests.support.storage.disk import (
     FOLDER,
     TOPIC_ID,
     Disk,

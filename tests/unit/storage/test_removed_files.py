@@ -5,7 +5,7 @@ import pytest
 from ottla.core.errors import ProtocolError
 from storage.config import LogConfig
 from storage.housekeeping import COLD_INTERVAL_MS
-from tests.support.disk import FOLDER, Disk, append, batch, fill, marker, read_all
+from tests.support.storage.disk import FOLDER, Disk, append, batch, fill, marker, read_all
 
 
 @pytest.mark.parametrize("noticed", ["after an append", "while idle", "at the stop"])

@@ -8,8 +8,8 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader
 from storage.scan import scan_batches, walk_headers
 from storage.vfs import OpenMode, VfsFile
-from tests.support.disk import batch, replicated
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.disk import batch, replicated
+from tests.support.storage.memory_vfs import MemoryVfs
 
 SIZES = [10, 5_000, 100, 70_000, 1, 3 << 20, 2]
 

@@ -7,7 +7,7 @@ from ottla.record.batch import ATTRIBUTES_POSITION, CRC_POSITION
 from ottla.record.build import build_batch
 from storage.config import LogConfig, TimestampType
 from storage.log import Log
-from tests.support.disk import SMALL, Disk, append, batch, fill
+from tests.support.storage.disk import SMALL, Disk, append, batch, fill
 
 
 @pytest.fixture(params=["growing", "stored"])

@@ -8,8 +8,8 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
 from storage.segment import Segment
 from storage.vfs import OpenMode
-from tests.support.disk import batch, replicated
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.disk import batch, replicated
+from tests.support.storage.memory_vfs import MemoryVfs
 
 INTERVAL = 300
 

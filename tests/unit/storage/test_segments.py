@@ -6,8 +6,8 @@ from storage.config import LogConfig
 from storage.segment import Segment
 from storage.segments import Segments
 from storage.write_queue import WriteQueue
-from tests.support.disk import Disk, append, batch, fill
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.disk import Disk, append, batch, fill
+from tests.support.storage.memory_vfs import MemoryVfs
 
 
 def test_there_is_a_segment_while_all_are_removed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from ottla.core.lag import EXACT_OFFSETS, lag_of
 from storage.config import LogConfig
-from tests.support.disk import Disk, append, batch, marker
+from tests.support.storage.disk import Disk, append, batch, marker
 
 
 def lag(log, position, end=None):

@@ -9,8 +9,8 @@ from storage.checkpoints import Checkpoints, LogKey, MemoryStore
 from storage.producers import ProducerState
 from storage.segment import Segment
 from storage.snapshots import INTERVAL_BYTES, ProducerSnapshots, replay_segment
-from tests.support.disk import batch, marker, replicated
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.disk import batch, marker, replicated
+from tests.support.storage.memory_vfs import MemoryVfs
 
 KEY = LogKey(b"d" * 16, b"t" * 16, 0)
 

@@ -8,7 +8,7 @@ from ottla.core.errors import DecodeError
 from storage.indexes import StoredOffsetIndex
 from storage.sparse_indexes import SparseIndexes
 from storage.vfs import OpenMode
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 PATH = "/00000000000000000100"
 

@@ -10,8 +10,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.errors import DiskFull
 from storage.free_space import HOLD_MS
 from storage.log import Log
-from tests.support.disk import Disk, append, batch, fill, read_all, replicated
-from tests.support.memory_vfs import SimulatedCrash
+from tests.support.storage.disk import Disk, append, batch, fill, read_all, replicated
+from tests.support.storage.memory_vfs import SimulatedCrash
 
 
 def follower(disk: Disk, log_start: int = 7) -> Log:

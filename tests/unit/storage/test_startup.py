@@ -9,7 +9,7 @@ from ottla.core.errors import ConfigError
 from storage.directory import LogDirectory
 from storage.startup import take_directories
 from storage.vfs import OpenMode, VfsLock
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 
 def take(

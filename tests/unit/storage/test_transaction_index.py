@@ -8,8 +8,8 @@ from ottla.core.errors import DecodeError
 from storage.log import Log
 from storage.transaction_index import AbortedTransaction, TransactionIndex
 from storage.vfs import OpenMode
-from tests.support.disk import FOLDER, Disk, append, batch, fill, marker
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.disk import FOLDER, Disk, append, batch, fill, marker
+from tests.support.storage.memory_vfs import MemoryVfs
 
 PATH = "/i.txnindex"
 

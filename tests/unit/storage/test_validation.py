@@ -10,7 +10,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from storage.config import LogConfig
 from storage.validation import check_replicated, marker_of, validate_batch
-from tests.support.disk import batch, marker, replicated
+from tests.support.storage.disk import batch, marker, replicated
 
 CONFIG = LogConfig(max_message_bytes=2_000, segment_bytes=3_000)
 

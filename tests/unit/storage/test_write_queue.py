@@ -13,7 +13,7 @@ from storage.errors import DiskFull
 from storage.free_space import HOLD_MS
 from storage.log import Log
 from storage.vfs import OpenMode
-from tests.support.disk import (
+from tests.support.storage.disk import (
     TOPIC_ID,
     Disk,
     append,

@@ -18,8 +18,8 @@ from storage.config import LogConfig
 from storage.errors import DiskFull
 from storage.manager import LogManager
 from storage.vfs import OpenMode, OsVfs
-from tests.support.disk import SMALL, TOPIC_ID, append, batch, fill
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.disk import SMALL, TOPIC_ID, append, batch, fill
+from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 CHANGES = {"write", "truncate", "rename", "unlink", "rmtree", "fsync", "fsync_dir", "mkdirs"}

@@ -19,7 +19,7 @@ from storage.slices import LogSlice
 from storage.time_slicing import Work
 from storage.vfs import OpenMode, OsVfs
 from tests.support.in_loop import in_loop
-from tests.support.page_cache import FakePageCache
+from tests.support.storage.page_cache import FakePageCache
 
 
 class Segments(ColdReads):

@@ -24,7 +24,8 @@ from storage.archive.folder_store import FolderStore
 from storage.archive.kafka import converting
 from storage.archive.store import ArchiveError
 from storage.generated.archive_pb2 import Manifest, Partition
-from tests.support.kafka_directories import (
+from tests.support.archive.memory_store import MemoryStore
+from tests.support.kafka.kafka_directories import (
     CLUSTER_ID,
     KafkaFolder,
     batch,
@@ -35,7 +36,6 @@ from tests.support.kafka_directories import (
     topic_records,
     transaction,
 )
-from tests.support.memory_store import MemoryStore
 
 OFFSETS = "__consumer_offsets"
 

@@ -13,10 +13,10 @@ from controller.state import Restore
 from storage.compaction.compactor import Compactor
 from storage.config import LogConfig
 from storage.retention import NO_HOLD
-from tests.support.compaction import keyed, records_of, runs_here
-from tests.support.disk import batch, marker
+from tests.support.archive.tiered_broker import TIERED, TieredBroker, write
 from tests.support.in_loop import in_loop
-from tests.support.tiered_broker import TIERED, TieredBroker, write
+from tests.support.storage.compaction import keyed, records_of, runs_here
+from tests.support.storage.disk import batch, marker
 from tests.unit.broker.replication.replication_support import TOPIC_ID, lead
 
 EXPIRING = {"retention.bytes": "0", "segment.bytes": "1000"}

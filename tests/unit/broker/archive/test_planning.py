@@ -18,8 +18,8 @@ from storage.archive.manifests import extents_of, read_location
 from storage.archive.packing import Packer, Scanner, batches_below, move_to_pages
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Extent, Partition, RestorePoint
-from tests.support.disk import batch, marker, replicated
-from tests.support.memory_store import MemoryStore
+from tests.support.archive.memory_store import MemoryStore
+from tests.support.storage.disk import batch, marker, replicated
 
 
 class Model:

@@ -25,11 +25,11 @@ from ottla.record.batch import iter_headers, iter_records
 from storage.archive.reading_cache import SLOW_MS
 from storage.archive.store import StoreError
 from storage.config import LogConfig
-from tests.support.disk import batch, marker, replicated
+from tests.support.archive.tiered_broker import TIERED, TieredBroker, bytes_of, settled, write
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_broker import ShareBroker, Worker, acquired
-from tests.support.share_brokers import id_of, share_brokers
-from tests.support.tiered_broker import TIERED, TieredBroker, bytes_of, settled, write
+from tests.support.shares.share_broker import ShareBroker, Worker, acquired
+from tests.support.shares.share_brokers import id_of, share_brokers
+from tests.support.storage.disk import batch, marker, replicated
 from tests.unit.broker.replication.replication_support import TOPIC_ID, lead, make_logs
 
 RETRY = ErrorCode.REPLICA_NOT_AVAILABLE

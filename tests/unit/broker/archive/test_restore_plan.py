@@ -33,7 +33,7 @@ from ottla.core.scram import ScramCredential, ScramMechanism
 from storage.archive import layout
 from storage.archive.store import DamagedObject
 from storage.generated.archive_pb2 import Extent, Head, Manifest, Partition, Topic
-from tests.support.memory_store import MemoryStore
+from tests.support.archive.memory_store import MemoryStore
 
 SHA_256, SHA_512 = ScramMechanism
 

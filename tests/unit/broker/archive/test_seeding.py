@@ -35,8 +35,8 @@ from storage.generated.archive_pb2 import Location, Manifest, Partition
 from storage.log import Log
 from storage.manager import LogManager
 from storage.producers import DERIVED_ID_MIN
-from tests.support.memory_store import MemoryStore
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.archive.memory_store import MemoryStore
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 from tests.support.waiting import async_wait_until
 
 TOPIC_ID, SOURCE_ID = b"restored topic 1", b"source topic 123"

@@ -14,8 +14,8 @@ from storage.archive.manifests import extents_of, read_location, read_message, w
 from storage.archive.packing import Packer, move_to_pages
 from storage.archive.store import DamagedObject
 from storage.generated.archive_pb2 import Head, Manifest
+from tests.support.archive.memory_store import MemoryStore
 from tests.support.in_loop import in_loop
-from tests.support.memory_store import MemoryStore
 
 
 class History:

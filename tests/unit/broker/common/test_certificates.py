@@ -16,7 +16,7 @@ from broker.common.certificates import Renewed, expiry_timestamp, file_mark
 from broker.common.internal.settings import NodeTlsSettings
 from broker.common.internal.tls import node_tls, quorum_tls
 from ottla.core.errors import ConfigError
-from tests.support.certificates import Authority, Signed
+from tests.support.security.certificates import Authority, Signed
 
 
 class Files:

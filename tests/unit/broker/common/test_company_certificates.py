@@ -20,7 +20,7 @@ from broker.common.internal.settings import NodeTlsSettings, OwnNode
 from broker.common.internal.tls import check_node_tls, node_tls, quorum_tls
 from ottla.client.cluster_settings import security_of
 from ottla.core.errors import ConfigError
-from tests.support.company import P256, Company
+from tests.support.security.company import P256, Company
 
 pytestmark = pytest.mark.process
 

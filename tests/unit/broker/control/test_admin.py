@@ -12,8 +12,8 @@ from controller.rules import LEVEL_MAX, RULES_FEATURE
 from controller.state import TopicRemoved
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
-from tests.support.cluster_states import Cluster
-from tests.support.deciding_controller import DecidingController
+from tests.support.broker.deciding_controller import DecidingController
+from tests.support.controller.cluster_states import Cluster
 
 
 def admin(controller: DecidingController) -> TopicAdmin:

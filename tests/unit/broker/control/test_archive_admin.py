@@ -10,8 +10,8 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import RestoredTopic
 from controller.state import TOPIC, ArchiveHead, RestoreReleased
 from ottla.core.errors import ProtocolError
-from tests.support.cluster_states import Cluster
-from tests.support.deciding_controller import DecidingController
+from tests.support.broker.deciding_controller import DecidingController
+from tests.support.controller.cluster_states import Cluster
 from tests.unit.controller.archive_states import ID, restore
 
 

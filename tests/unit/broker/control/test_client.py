@@ -19,8 +19,8 @@ from ottla.core.clock import SystemClock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.problems import ProblemKind
 from storage.directory import StopState
-from tests.support.cluster_states import Cluster
-from tests.support.fake_controller import CLUSTER, FakeCall, FakeController
+from tests.support.broker.fake_controller import CLUSTER, FakeCall, FakeController
+from tests.support.controller.cluster_states import Cluster
 from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 IDENTITY = BrokerIdentity(

@@ -13,7 +13,7 @@ from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.fake_controller import CLUSTER, FakeController, unavailable
+from tests.support.broker.fake_controller import CLUSTER, FakeController, unavailable
 from tests.support.waiting import async_wait_until
 
 SETTINGS = ControlSettings((), retry_ms_min=1, retry_ms_max=2)

@@ -7,7 +7,7 @@ import pytest
 from broker.control.config_admin import ConfigAdmin
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.deciding_controller import DecidingController
+from tests.support.broker.deciding_controller import DecidingController
 
 SET, DELETE, APPEND, SUBTRACT = ConfigOperation
 

@@ -25,8 +25,7 @@ from controller.state import (
 from controller.state_machine import Applied, MetadataStateMachine, Restored
 from ottla.core.acls import AclPermission
 from ottla.core.errors import ProtocolError
-from tests.support.in_loop import in_loop
-from tests.support.large_metadata import (
+from tests.support.broker.large_metadata import (
     CREATED,
     Path,
     acl,
@@ -36,7 +35,8 @@ from tests.support.large_metadata import (
     heap_of_a_node,
     partitions,
 )
-from tests.support.replica_manager import lead, running
+from tests.support.broker.replica_manager import lead, running
+from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
 from tests.unit.broker.replication.replication_support import TOPIC_ID
 

@@ -11,7 +11,7 @@ from broker.control.settings import ControlSettings
 from controller.generated import control_pb2 as pb
 from controller.tasks import single_error
 from ottla.core.errors import ConfigError
-from tests.support.fake_controller import CLUSTER, FakeController
+from tests.support.broker.fake_controller import CLUSTER, FakeController
 from tests.support.waiting import async_wait_until
 
 

@@ -12,7 +12,7 @@ from broker.control.requests import LogPosition
 from controller.codec import decode_snapshot, encode_snapshot
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 from tests.support.virtual_time import run_on_virtual_time
 from tests.support.waiting import async_wait_until
 

@@ -13,7 +13,7 @@ from controller.state import (
     TopicRemoved,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 TOPIC = b"t" * 16
 

@@ -11,7 +11,7 @@ from controller.commands import apply
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 
 
 class Controller:

@@ -14,7 +14,7 @@ from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.state import PartitionsChanged, TopicRemoved
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 from tests.support.virtual_time import run_on_virtual_time
 from tests.support.waiting import async_wait_until
 

@@ -16,8 +16,8 @@ from controller.state import ProducerIdsAllocated
 from controller.timeouts import UsualDelay
 from controller.upgrades import THIS_RELEASE
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from tests.support.cluster_states import Cluster
-from tests.support.fake_controller import CLUSTER, FakeCall, FakeController
+from tests.support.broker.fake_controller import CLUSTER, FakeCall, FakeController
+from tests.support.controller.cluster_states import Cluster
 from tests.support.virtual_time import run_on_virtual_time
 from tests.support.waiting import SECONDS_MAX, async_wait_until
 

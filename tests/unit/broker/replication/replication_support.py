@@ -28,7 +28,7 @@ from storage.config import LogConfig
 from storage.free_space import HOLD_MS
 from storage.manager import LogManager
 from storage.slices import LogSlice
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 TOPIC_ID: Uuid = bytes(range(16))
 LAG_MS_MAX = 1_000

@@ -9,7 +9,7 @@ from broker.replication.frames import Subscribe
 from broker.replication.leader_session import COLD_READS_MAX, LeaderSession
 from ottla.core.errors import ErrorCode
 from storage.log import Log
-from tests.support.page_cache import cold_at_first
+from tests.support.storage.page_cache import cold_at_first
 from tests.unit.broker.replication.replication_support import (
     TOPIC_ID,
     Host,

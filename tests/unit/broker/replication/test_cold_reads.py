@@ -11,7 +11,7 @@ from broker.replication.cold_reads import ColdReads
 from storage.slices import LogSlice
 from storage.vfs import OsVfs
 from storage.vfs.interface import OpenMode, Vfs, VfsFile
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import SECONDS_MAX
 
 

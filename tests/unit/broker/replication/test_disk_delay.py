@@ -16,8 +16,8 @@ from broker.replication.disk_delay import (
     DiskDelay,
 )
 from ottla.core.errors import ProtocolError
-from tests.integration.replication_harness import wait_written
-from tests.support.disk import hold_writes, write
+from tests.support.broker.replication_harness import wait_written
+from tests.support.storage.disk import hold_writes, write
 from tests.unit.broker.replication.replicating_brokers import Brokers
 from tests.unit.broker.replication.replication_support import batch_of, fill, lead
 

@@ -6,7 +6,7 @@ from broker.replication.replica_health import disk_problems
 from ottla.core.problems import ProblemKind
 from storage.config import LogConfig
 from storage.retention import Hold
-from tests.support.disk import TOPIC_ID, Disk, fill
+from tests.support.storage.disk import TOPIC_ID, Disk, fill
 
 
 def test_a_full_disk_names_its_largest_topics_and_one_whose_retention_helps() -> None:

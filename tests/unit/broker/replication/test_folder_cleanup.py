@@ -22,10 +22,10 @@ from ottla.core.deleted_topics import deleted_name
 from ottla.core.problems import ProblemKind
 from storage.directory import StopState
 from storage.log import Log
-from tests.support.cluster_states import Cluster
-from tests.support.disk import Disk, fill, read_all
+from tests.support.broker.replica_manager import Controller
+from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop
-from tests.support.replica_manager import Controller
+from tests.support.storage.disk import Disk, fill, read_all
 from tests.support.waiting import async_wait_until
 
 

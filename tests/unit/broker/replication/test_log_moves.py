@@ -17,8 +17,8 @@ from storage.checkpoints import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.log import Log
 from storage.manager import LogManager
-from tests.support.disk import SMALL, TOPIC_ID, append, batch, read_all, replicated
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.disk import SMALL, TOPIC_ID, append, batch, read_all, replicated
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 from tests.support.waiting import attempts
 
 KEY = (TOPIC_ID, 0)

@@ -21,7 +21,7 @@ from controller.state import (
     TopicRemoved,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.replica_manager import lead, led, partition, running, topic
+from tests.support.broker.replica_manager import lead, led, partition, running, topic
 from tests.support.waiting import async_wait_until
 from tests.unit.broker.replication.replication_support import TOPIC_ID, batch_of
 

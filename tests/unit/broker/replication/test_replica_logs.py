@@ -18,8 +18,8 @@ from storage.checkpoints import MemoryStore
 from storage.config import LogConfig
 from storage.log import Log
 from storage.vfs import OpenMode
-from tests.support.disk import fill
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.disk import fill
+from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import async_wait_until
 from tests.unit.broker.replication.replication_support import TOPIC_ID, make_logs, settled
 

@@ -8,8 +8,8 @@ from broker.server.broker import _identity
 from ottla.core.clock import ManualClock
 from storage.checkpoints import Checkpoints, MemoryStore
 from storage.manager import LogManager
-from tests.support.memory_vfs import MemoryVfs
-from tests.support.node_settings import CLUSTER_ID, node_settings
+from tests.support.broker.node_settings import CLUSTER_ID, node_settings
+from tests.support.storage.memory_vfs import MemoryVfs
 
 
 def test_it_registers_with_the_directories_that_work() -> None:

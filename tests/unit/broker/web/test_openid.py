@@ -9,9 +9,9 @@ import pytest
 from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck
 from broker.common.settings.node import SignOnSettings
 from broker.http.site.openid import Attempt, Provider
-from tests.support.certificates import Authority
-from tests.support.identity_provider import IdentityProvider
-from tests.support.openid_provider import CLIENT_ID, CLIENT_SECRET, openid_provider
+from tests.support.security.certificates import Authority
+from tests.support.security.identity_provider import IdentityProvider
+from tests.support.security.openid_provider import CLIENT_ID, CLIENT_SECRET, openid_provider
 
 BACK = "https://kafka.example/console/login/callback"
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.raft_simulation import Clock, virtual_time
+from tests.support.controller.raft_simulation import Clock, virtual_time
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from controller.quorum.metadata_log import (
 )
 from controller.quorum.raft_log import RaftMetadataLog
 from ottla.core.addresses import Address
-from tests.support.memory_vfs import MemoryVfs
-from tests.support.raft_simulation import History
+from tests.support.controller.raft_simulation import History
+from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import SECONDS_MAX
 
 

@@ -7,7 +7,7 @@ from controller.quorum.commands import encode_command, encode_voters
 from controller.quorum.snapshot import Snapshot
 from controller.quorum.voter_set import VoterNode, VoterSet
 from ottla.core.errors import DecodeError
-from tests.support.raft_simulation import History
+from tests.support.controller.raft_simulation import History
 
 VOTERS = VoterSet({2: VoterNode(b"a" * 16, ("host", 9))})
 PREVIOUS, LAST = (b"\x01", 9, 1), (b"\x01", 10, 1)

@@ -18,7 +18,7 @@ from controller.quorum.bootstrap import (
 )
 from ottla.core.errors import ConfigError
 from storage.vfs import OpenMode, read_file
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 
 def _format(vfs: MemoryVfs, node_id: int = 1) -> VoterMark:

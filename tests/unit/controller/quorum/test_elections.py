@@ -9,7 +9,7 @@ import pytest
 from controller.quorum.elections import Elections
 from controller.quorum.timings import Timings
 from controller.quorum.voter_set import founders
-from tests.support.raft_simulation import Clock, Simulation
+from tests.support.controller.raft_simulation import Clock, Simulation
 
 
 def test_fault_8_a_vote_delivered_twice_counts_once(clock: Clock) -> None:

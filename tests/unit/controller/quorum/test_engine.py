@@ -14,8 +14,8 @@ from controller.quorum.metadata_log import StateMachine
 from controller.quorum.outcomes import Applied, Lost, Outcome, Refused
 from controller.quorum.timings import Timings
 from ottla.core.errors import DecodeError, InvariantError
-from tests.support.memory_vfs import SimulatedCrash
-from tests.support.raft_simulation import Clock, Simulation, Voter
+from tests.support.controller.raft_simulation import Clock, Simulation, Voter
+from tests.support.storage.memory_vfs import SimulatedCrash
 
 SMALL_LOG = Timings(snapshot_entries=10)
 

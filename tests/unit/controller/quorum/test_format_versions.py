@@ -29,7 +29,7 @@ from controller.quorum.commands import Assembler
 from controller.quorum.snapshot import Snapshot, load_snapshot, write_snapshot
 from ottla.core.errors import ConfigError
 from storage.vfs import OpenMode, read_file, replace_file
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 FOLDER = "/q"
 SNAPSHOT = Snapshot((b"\1", 1, 1), (b"\1", 2, 1), Assembler(), None, b"the state")

@@ -11,7 +11,7 @@ import pytest
 from controller.quorum.journal import FILE_NAME, Entry, Journal
 from ottla.core.errors import ConfigError, InvariantError
 from storage.vfs import OpenMode, read_file
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 DIRECTORY_ID = b"directory-id-16b"
 PREALLOCATED = 8192

@@ -10,7 +10,7 @@ from controller.quorum.library import REGULAR
 from controller.quorum.outcomes import Applied, Outcome
 from controller.quorum.timings import Timings
 from controller.quorum.voter_set import VoterNode
-from tests.support.raft_simulation import Clock, Simulation, Voter
+from tests.support.controller.raft_simulation import Clock, Simulation, Voter
 
 
 def _others(simulation: Simulation, voter: Voter) -> list[Voter]:

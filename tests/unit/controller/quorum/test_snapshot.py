@@ -19,7 +19,7 @@ from controller.quorum.snapshot import (
 from controller.quorum.voter_set import VoterNode, VoterSet
 from ottla.core.errors import ConfigError, DecodeError
 from storage.vfs import OpenMode
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 SNAPSHOT = Snapshot(
     (b"\x01", 41, 3),

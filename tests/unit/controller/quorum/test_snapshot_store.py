@@ -21,8 +21,8 @@ from controller.quorum.snapshot import (
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
 from ottla.core.errors import ConfigError
-from tests.support.memory_vfs import MemoryVfs
-from tests.support.raft_simulation import History
+from tests.support.controller.raft_simulation import History
+from tests.support.storage.memory_vfs import MemoryVfs
 
 TIMINGS = Timings(snapshot_entries=10)
 

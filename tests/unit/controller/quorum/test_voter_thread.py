@@ -15,8 +15,8 @@ from controller.quorum.outcomes import Applied, Outcome, Refused
 from controller.quorum.timings import Timings
 from controller.quorum.voter_thread import VoterThread
 from ottla.core.addresses import Address
-from tests.support.memory_vfs import MemoryVfs
-from tests.support.raft_simulation import History
+from tests.support.controller.raft_simulation import History
+from tests.support.storage.memory_vfs import MemoryVfs
 
 WAIT_SECONDS = 10
 

@@ -15,7 +15,7 @@ from ottla.app import Answer, App, Depends, call_threads, chain
 from ottla.app.errors import CallTimeoutError, SendError
 from ottla.app.staging import current_stage
 from ottla.core.errors import ConfigError
-from tests.support.app_calls import Calls, answers, called, message
+from tests.support.app.app_calls import Calls, answers, called, message
 from tests.support.waiting import async_wait_until
 
 tenant = ContextVar("tenant", default="nobody")

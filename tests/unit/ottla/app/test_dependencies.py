@@ -13,7 +13,7 @@ import pytest
 
 from ottla.app import App, Depends, Record, Reject, Router, chain
 from ottla.core.errors import ConfigError
-from tests.support.app_calls import answers, called, message
+from tests.support.app.app_calls import answers, called, message
 
 tenant = ContextVar("tenant", default="nobody")
 

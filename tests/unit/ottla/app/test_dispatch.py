@@ -10,7 +10,7 @@ import pytest
 from ottla.app import App, Router
 from ottla.app.errors import UndecodableError
 from ottla.core.errors import ConfigError
-from tests.support.app_calls import answers, called, message
+from tests.support.app.app_calls import answers, called, message
 
 
 @dataclass

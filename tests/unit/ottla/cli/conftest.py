@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.command_line import CommandLine
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.command_line import CommandLine
+from tests.support.client.fake_kafka import FakeKafka
 
 
 @pytest.fixture

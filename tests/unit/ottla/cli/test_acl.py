@@ -9,8 +9,8 @@ import pytest
 from ottla.client.admin import Admin
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
-from tests.support.access_kafka import AccessKafka
-from tests.support.command_line import CommandLine
+from tests.support.client.access_kafka import AccessKafka
+from tests.support.client.command_line import CommandLine
 
 
 @pytest.fixture

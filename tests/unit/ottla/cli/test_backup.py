@@ -23,9 +23,9 @@ from ottla.protocol.messages.incremental_alter_configs_response import (
     IncrementalAlterConfigsResponse,
 )
 from storage.archive.store import StoreError
-from tests.support.cluster_states import CLUSTER
-from tests.support.command_line import CommandLine
-from tests.support.fake_archive import START_MS, FakeArchive
+from tests.support.archive.fake_archive import START_MS, FakeArchive
+from tests.support.client.command_line import CommandLine
+from tests.support.controller.cluster_states import CLUSTER
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from ottla.cli import common, moving
-from tests.support.command_line import CommandLine
-from tests.support.moving_cluster import MovingCluster
+from tests.support.client.command_line import CommandLine
+from tests.support.client.moving_cluster import MovingCluster
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from broker.common.revocation import read_list
 from ottla.certificates.folder import CertificateFolder
 from ottla.certificates.issuing import revoke
 from ottla.core.errors import ConfigError
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 
 @pytest.fixture(autouse=True)

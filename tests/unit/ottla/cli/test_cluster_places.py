@@ -8,7 +8,7 @@ import typer
 from ottla.cli.cluster_places import latest_sizes, parse_ids, places_of, plan_for
 from ottla.core.errors import ConfigError
 from ottla.reassignment.planner import Wishes
-from tests.support.moving_cluster import MovingCluster
+from tests.support.client.moving_cluster import MovingCluster
 
 
 def test_places_are_of_live_brokers_and_all_topics() -> None:

@@ -7,7 +7,7 @@ import pytest
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.client.model import ConfigEntry
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 SET, DELETE, APPEND, SUBTRACT = ConfigOperation
 FOUND = [

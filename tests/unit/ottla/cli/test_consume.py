@@ -9,7 +9,7 @@ import pytest
 
 from ottla.client.consumer import Consumer
 from ottla.record.build import build_batch
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 
 @pytest.fixture(autouse=True)

@@ -8,8 +8,8 @@ from ottla.cli import consume
 from ottla.cli.output import ReaderGone
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
-from tests.support.command_line import CommandLine
-from tests.support.fake_shares import FakeShares
+from tests.support.client.command_line import CommandLine
+from tests.support.client.fake_shares import FakeShares
 
 COMMAND = ("consume", "jobs", "--share", "workers", "--timeout", "2")
 

@@ -9,8 +9,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from ottla.record.build import build_batch
-from tests.support.command_line import CommandLine
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.command_line import CommandLine
+from tests.support.client.fake_kafka import FakeKafka
 
 AWKWARD = '\n\r\t \x00\x1b\x7f\x85\x9b\u2028\u202e\ufeff\\"{}é😀'
 texts = st.text(max_size=6) | st.text(AWKWARD, max_size=6)

@@ -8,7 +8,7 @@ from ottla.client.groups import encode_assignment
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 
 @pytest.fixture(autouse=True)

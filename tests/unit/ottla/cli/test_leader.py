@@ -6,8 +6,8 @@ import pytest
 
 from ottla.cli import common
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.command_line import CommandLine
-from tests.support.moving_cluster import MovingCluster
+from tests.support.client.command_line import CommandLine
+from tests.support.client.moving_cluster import MovingCluster
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 from ottla import __version__
 from ottla.client.admin import Admin
 from ottla.core.errors import InvariantError
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 
 def test_help(ottla: CommandLine) -> None:

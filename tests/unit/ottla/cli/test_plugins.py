@@ -8,7 +8,7 @@ import pytest
 import typer
 
 from ottla.cli import plugins
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 
 def plugin(*names: str) -> typer.Typer:

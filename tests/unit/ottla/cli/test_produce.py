@@ -8,7 +8,7 @@ from ottla.core.errors import ErrorCode
 from ottla.core.hashing import partition_for_key
 from ottla.protocol.api import ApiKey
 from ottla.record.compression import Compression
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 
 @pytest.fixture(autouse=True)

@@ -8,7 +8,7 @@ from ottla.client.admin import Admin
 from ottla.client.model import QuorumDescription, QuorumReplica
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_from_text
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 DIRECTORY = "ABCDEFGHIJKLMNOPQRSTUA"
 FOUND = QuorumDescription(

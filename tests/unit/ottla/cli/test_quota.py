@@ -6,7 +6,7 @@ import pytest
 
 from ottla.client.admin import Admin
 from ottla.client.quotas import QuotaEntity
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 FOUND: list[tuple[QuotaEntity, dict[str, float]]] = [
     (QuotaEntity({"user": None, "client-id": "c"}), {"producer_byte_rate": 1e6}),

@@ -13,8 +13,8 @@ from ottla.cli.move_throttle import MoveThrottle
 from ottla.cli.reassign import ids_text, plan_json, show_plan
 from ottla.reassignment.planner import Change
 from ottla.reassignment.progress import Copying
-from tests.support.command_line import CommandLine
-from tests.support.moving_cluster import MovingCluster
+from tests.support.client.command_line import CommandLine
+from tests.support.client.moving_cluster import MovingCluster
 
 CHANGES = [
     Change("t", 0, (1, 2, 3), (4, 2, 3), 1_500),

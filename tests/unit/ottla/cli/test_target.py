@@ -14,8 +14,8 @@ from ottla.client import target
 from ottla.client.cluster_settings import KEYS
 from ottla.client.target import find_target
 from ottla.core.errors import ConfigError
-from tests.support.command_line import CommandLine
-from tests.support.sasl_kafka import SaslKafka
+from tests.support.client.command_line import CommandLine
+from tests.support.client.sasl_kafka import SaslKafka
 
 CLUSTERS = """
 [staging]

@@ -5,7 +5,7 @@ import pytest
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 
 def test_create(ottla: CommandLine) -> None:

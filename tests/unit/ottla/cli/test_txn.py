@@ -6,7 +6,7 @@ from ottla.client.transactional_producer import TransactionalProducer
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 GHOST = 77
 

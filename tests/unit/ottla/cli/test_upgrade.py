@@ -8,7 +8,7 @@ import pytest
 from ottla.client.admin import Admin
 from ottla.client.features import BrokerLevels, NodeLevels
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.command_line import CommandLine
+from tests.support.client.command_line import CommandLine
 
 NEW = BrokerLevels("0.2.0", 7, 26, 25)
 OLD = BrokerLevels(None, 7, 25, 25)

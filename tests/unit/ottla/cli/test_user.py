@@ -9,8 +9,8 @@ import pytest
 
 from ottla.cli import user
 from ottla.core.accounts import Account
-from tests.support.access_kafka import AccessKafka
-from tests.support.command_line import CommandLine
+from tests.support.client.access_kafka import AccessKafka
+from tests.support.client.command_line import CommandLine
 
 
 @pytest.fixture

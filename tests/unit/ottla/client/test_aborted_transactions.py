@@ -9,7 +9,7 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import iter_records, read_header
 from ottla.record.build import build_batch
 from ottla.record.control import end_transaction_batch
-from tests.support.fake_kafka import FakePartition
+from tests.support.client.fake_kafka import FakePartition
 
 
 def append(partition: FakePartition, batch: bytearray) -> None:

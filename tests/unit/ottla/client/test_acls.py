@@ -13,7 +13,7 @@ from ottla.protocol.messages.describe_acls_response import (
     DescribeAclsResource,
     DescribeAclsResponse,
 )
-from tests.support.access_kafka import AccessKafka
+from tests.support.client.access_kafka import AccessKafka
 
 READS = Acl(
     ResourceType.TOPIC,

@@ -18,8 +18,8 @@ from ottla.client import (
 from ottla.client.options import ClientOptions
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError
 from ottla.protocol.api import ApiKey
-from tests.support.fake_kafka import FakeKafka
-from tests.support.sasl_kafka import SaslKafka
+from tests.support.client.fake_kafka import FakeKafka
+from tests.support.client.sasl_kafka import SaslKafka
 
 ALICE = Security(user="alice", password="secret")
 

@@ -17,7 +17,7 @@ from ottla.protocol.messages.metadata_response import (
     MetadataResponsePartition,
     MetadataResponseTopic,
 )
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 
 def cluster_of(kafka: FakeKafka, timeout_ms: int = 30_000) -> Cluster:

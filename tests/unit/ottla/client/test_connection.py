@@ -10,7 +10,7 @@ from ottla.protocol.messages.describe_cluster_request import DescribeClusterRequ
 from ottla.protocol.messages.describe_cluster_response import DescribeClusterResponse
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
-from tests.support.fake_kafka import FIRST_PORT, HOST, FakeKafka, FakeTransport
+from tests.support.client.fake_kafka import FIRST_PORT, HOST, FakeKafka, FakeTransport
 
 ADDRESS = Address(HOST, FIRST_PORT + 1)
 

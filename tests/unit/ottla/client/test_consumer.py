@@ -7,7 +7,7 @@ from ottla.client.model import OffsetSpec
 from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_groups_request import ListGroupsRequest
 from ottla.protocol.messages.list_groups_response import ListGroupsResponse
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 
 def link_of(kafka: FakeKafka) -> GroupCoordinatorLink:

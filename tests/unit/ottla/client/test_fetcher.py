@@ -15,7 +15,7 @@ from ottla.record.control import (
     end_transaction_batch,
     end_transaction_value,
 )
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 EARLIEST = OffsetSpec.EARLIEST
 

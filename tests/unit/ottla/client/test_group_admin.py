@@ -17,7 +17,7 @@ from ottla.client.group_admin import (
 from ottla.client.groups import encode_assignment
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from ottla.client.groups import (
 )
 from ottla.core.errors import DecodeError
 from ottla.protocol.messages.consumer_protocol_subscription import ConsumerProtocolSubscription
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 
 def test_subscriptions() -> None:

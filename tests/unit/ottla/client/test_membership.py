@@ -8,7 +8,7 @@ from ottla.client.groups import decode_assignment, encode_subscription
 from ottla.client.membership import Membership
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 
 @pytest.fixture

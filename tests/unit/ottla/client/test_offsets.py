@@ -8,7 +8,7 @@ from ottla.client.offsets import list_offsets
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 
 def prepared() -> tuple[FakeKafka, Cluster]:

@@ -10,7 +10,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.hashing import partition_for_key
 from ottla.protocol.api import ApiKey
 from ottla.record.compression import Compression
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 
 @pytest.fixture

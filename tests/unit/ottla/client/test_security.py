@@ -10,7 +10,7 @@ from ottla.client import Admin, Consumer, Producer, Security
 from ottla.client.options import ClientOptions
 from ottla.client.security import client_context
 from ottla.core.errors import ConfigError
-from tests.support.certificates import Authority
+from tests.support.security.certificates import Authority
 
 
 def test_the_mechanism_follows_from_the_credentials() -> None:

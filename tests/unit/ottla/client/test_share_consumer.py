@@ -6,7 +6,7 @@ from ottla.client import ClientError, DeadlineError, ShareConsumer
 from ottla.client.share_records import AcknowledgeType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
-from tests.support.fake_shares import TOPIC, FakeShares
+from tests.support.client.fake_shares import TOPIC, FakeShares
 
 
 @pytest.fixture

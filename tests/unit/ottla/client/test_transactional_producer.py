@@ -14,7 +14,7 @@ from ottla.client.producer import Producer
 from ottla.client.transactional_producer import TransactionalProducer
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
-from tests.support.fake_kafka import FakeKafka
+from tests.support.client.fake_kafka import FakeKafka
 
 GROUP = GroupMetadata("g")
 

@@ -11,7 +11,7 @@ from ottla.client.users import is_portable
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
-from tests.support.access_kafka import AccessKafka
+from tests.support.client.access_kafka import AccessKafka
 
 
 @pytest.fixture

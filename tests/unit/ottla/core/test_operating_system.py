@@ -9,7 +9,7 @@ import pytest
 import re2
 
 from ottla.core import operating_system
-from tests.support import other_systems
+from tests.support.machine import other_systems
 
 ROOT = Path(__file__).parents[4]
 SOURCES = ("broker", "controller", "storage", "clients/ottla", "deploy/package")

@@ -23,7 +23,7 @@ from ottla.protocol.messages.offset_commit_value import OffsetCommitValue
 from ottla.record.compression import Compression, TooLarge
 from ottla.search import Decoder, Filter, Scan, avro_format, offsets_format
 from ottla.search.shown import FormatError
-from tests.support.fake_topic import FakeLog, batch, decoder, everything, record
+from tests.support.client.fake_topic import FakeLog, batch, decoder, everything, record
 
 
 def avro(schema, value, schema_id=None):

@@ -9,7 +9,7 @@ from ottla.schemas import wire
 from ottla.schemas.state import Content, Reference, RegistryState, Version
 from ottla.search import Decoder, Filter, Scan, Schemas
 from ottla.search.schemas import SchemaSource
-from tests.support.fake_topic import FakeLog, batch, everything, record
+from tests.support.client.fake_topic import FakeLog, batch, everything, record
 
 FIELDS = [{"name": "amount", "type": "long"}, {"name": "note", "type": "bytes"}]
 AVRO = Content("AVRO", json.dumps({"type": "record", "name": "Fee", "fields": FIELDS}))

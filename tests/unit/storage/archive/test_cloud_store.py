@@ -13,8 +13,8 @@ import pytest
 from storage.archive import cloud_clients, cloud_store
 from storage.archive.store import MissingObject, StoreError
 from storage.archive.stores import open_store
+from tests.support.archive.object_stores import KEY_ID, SECRET, ObjectStore, cloud_environment
 from tests.support.in_loop import in_loop
-from tests.support.object_stores import KEY_ID, SECRET, ObjectStore, cloud_environment
 
 KEY = "id/data/1"
 SILENT, CUT, CLOSED = "silent", "cut", "closed"

@@ -14,7 +14,7 @@ from storage.archive.folder_store import INCOMPLETE, INCOMPLETE_SECONDS_MAX, Fol
 from storage.archive.store import MissingObject, StoreError
 from storage.vfs import OpenMode
 from tests.support.in_loop import in_loop
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 KEY = "id/data/1"
 PARTS = [b"a" * 200, b"b" * 200]

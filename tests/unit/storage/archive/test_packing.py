@@ -6,8 +6,8 @@ from storage.archive.folder_store import FolderStore
 from storage.archive.packing import Packer, SpareBuffers
 from storage.archive.store import StoreError
 from storage.vfs import OsVfs
+from tests.support.archive.memory_store import MemoryStore
 from tests.support.in_loop import in_loop
-from tests.support.memory_store import MemoryStore
 
 
 @in_loop

@@ -12,9 +12,9 @@ from storage.archive import reading_cache
 from storage.archive.packing import Packer, Scanner
 from storage.archive.reading import ArchivedRecords, ArchiveReader
 from storage.lookups import NotDownloaded, when_cached
-from tests.support.disk import batch, replicated
+from tests.support.archive.memory_store import MemoryStore
 from tests.support.in_loop import in_loop, turns
-from tests.support.memory_store import MemoryStore
+from tests.support.storage.disk import batch, replicated
 
 BATCH_BYTES = 10_000
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.archive.object_stores import ObjectStore, object_store
+from tests.support.archive.store_contract import StoreContract, assert_missing_location_fails
 from tests.support.in_loop import in_loop
-from tests.support.object_stores import ObjectStore, object_store
-from tests.support.store_contract import StoreContract, assert_missing_location_fails
 
 
 @pytest.fixture(scope="module", params=["memory", "folder"])

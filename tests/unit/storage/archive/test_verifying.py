@@ -16,9 +16,9 @@ from storage.archive.store import ArchiveError, StoreError
 from storage.archive.stores import open_store
 from storage.archive.verifying import LATEST, list_points, verify
 from storage.generated.archive_pb2 import Head, Manifest, Member, Partition
-from tests.support.disk import batch, replicated
+from tests.support.archive.memory_store import MemoryStore
 from tests.support.in_loop import in_loop
-from tests.support.memory_store import MemoryStore
+from tests.support.storage.disk import batch, replicated
 
 ID = "cluster"
 

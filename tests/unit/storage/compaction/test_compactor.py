@@ -23,7 +23,7 @@ from storage.log import Log
 from storage.manager import LogManager
 from storage.retention import NO_HOLD, Hold
 from storage.vfs import OpenMode, OsVfs
-from tests.support.compaction import (
+from tests.support.storage.compaction import (
     COMPACTED,
     CommittedLogs,
     compact,
@@ -33,8 +33,8 @@ from tests.support.compaction import (
     records_of,
     runs_here,
 )
-from tests.support.disk import TOPIC_ID, Disk, append, marker, read_all
-from tests.support.memory_vfs import SimulatedCrash
+from tests.support.storage.disk import TOPIC_ID, Disk, append, marker, read_all
+from tests.support.storage.memory_vfs import SimulatedCrash
 
 
 def filled(disk: Disk, count: int = 60, keys: int = 7) -> Log:

@@ -11,8 +11,8 @@ from ottla.record.compression import Buffer, Compression
 from storage.compaction.filter import BatchFilter, KeyMap, TransactionFilter, note_keys
 from storage.compaction.job import LastBatch
 from storage.transaction_index import AbortedTransaction
-from tests.support.compaction import keyed
-from tests.support.disk import marker, replicated
+from tests.support.storage.compaction import keyed
+from tests.support.storage.disk import marker, replicated
 
 NOW = 50_000
 

@@ -8,8 +8,8 @@ from ottla.core.errors import DecodeError
 from storage import names
 from storage.compaction import swap
 from storage.vfs import OpenMode, read_file
-from tests.support.disk import batch, replicated
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.disk import batch, replicated
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 FOLDER = "/t-0"
 SOURCES = (10, 20, 30)

@@ -7,8 +7,8 @@ import pytest
 from storage.inspection import batches
 from storage.inspection.batches import Damage, walk_batches
 from storage.vfs import OpenMode, VfsFile
-from tests.support.disk import batch, replicated
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.disk import batch, replicated
+from tests.support.storage.memory_vfs import MemoryVfs
 
 DATA = bytes(replicated(batch(1), batch(3), batch(2), base_offset=5))
 

@@ -5,7 +5,7 @@ from ottla.record.build import build_batch
 from storage.inspection.committed import committed_records
 from storage.inspection.dump import DumpError
 from storage.vfs import OpenMode
-from tests.support.disk import FOLDER, Disk, append, marker
+from tests.support.storage.disk import FOLDER, Disk, append, marker
 
 
 def written(value, producer_id=None):

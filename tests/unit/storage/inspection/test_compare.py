@@ -17,8 +17,8 @@ from storage.inspection.directory_check import check_places
 from storage.inspection.log_check import CheckOptions
 from storage.inspection.places import find_places
 from storage.manager import LogManager
-from tests.support.disk import SMALL, TOPIC_ID, Disk, batch, replicated
-from tests.support.read_only_vfs import ReadOnlyVfs
+from tests.support.storage.disk import SMALL, TOPIC_ID, Disk, batch, replicated
+from tests.support.storage.read_only_vfs import ReadOnlyVfs
 
 BATCHES = [batch(1, 100, 1_000 + i) for i in range(12)]
 

@@ -11,9 +11,9 @@ from ottla.record.compression import Compression
 from storage.inspection.dump import DumpError, dump_file
 from storage.inspection.rows import bytes_text, row_json, row_text
 from storage.vfs import OpenMode
-from tests.support.disk import Disk, append, fill, marker
-from tests.support.memory_vfs import MemoryVfs
-from tests.support.read_only_vfs import ReadOnlyVfs
+from tests.support.storage.disk import Disk, append, fill, marker
+from tests.support.storage.memory_vfs import MemoryVfs
+from tests.support.storage.read_only_vfs import ReadOnlyVfs
 
 
 def rows(disk: Disk, suffix: str = ".log", base_offset: int = 0, **asked: object) -> list[dict]:  # type: ignore[type-arg]

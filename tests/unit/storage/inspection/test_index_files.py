@@ -6,7 +6,7 @@ import pytest
 
 from storage.inspection.index_files import OFFSET_ENTRY, filled_size, read_entries
 from storage.vfs import OpenMode
-from tests.support.memory_vfs import MemoryFile, MemoryVfs
+from tests.support.storage.memory_vfs import MemoryFile, MemoryVfs
 
 PATH = "/00000000000000000000.index"
 

@@ -9,9 +9,9 @@ from storage.inspection.log_check import CheckOptions
 from storage.inspection.places import find_places
 from storage.inspection.report import DirectoryReport, LogReport
 from storage.vfs import OpenMode, read_file
-from tests.support.disk import FOLDER, Disk, fill
-from tests.support.memory_vfs import MemoryVfs
-from tests.support.read_only_vfs import ReadOnlyVfs
+from tests.support.storage.disk import FOLDER, Disk, fill
+from tests.support.storage.memory_vfs import MemoryVfs
+from tests.support.storage.read_only_vfs import ReadOnlyVfs
 
 INDEX_BYTES = 24 * 40_000  # whole entries of both
 LAST = "00000000000000000015"

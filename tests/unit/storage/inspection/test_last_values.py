@@ -9,7 +9,7 @@ import pytest
 from ottla.record.batch import iter_headers
 from storage.inspection.batches import StoredBatch
 from storage.inspection.last_values import Batches, first_disagreement
-from tests.support.disk import batch, marker, replicated
+from tests.support.storage.disk import batch, marker, replicated
 
 Record = tuple[int, bytes, bytes | None]
 

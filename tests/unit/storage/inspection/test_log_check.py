@@ -18,9 +18,18 @@ from storage.inspection.report import DirectoryReport, LogReport
 from storage.log import Log
 from storage.producers import ProducerState
 from storage.vfs import OpenMode
-from tests.support.compaction import COMPACTED, compact, keyed
-from tests.support.disk import FOLDER, TOPIC_ID, Disk, append, batch, fill, marker, replicated
-from tests.support.read_only_vfs import ReadOnlyVfs
+from tests.support.storage.compaction import COMPACTED, compact, keyed
+from tests.support.storage.disk import (
+    FOLDER,
+    TOPIC_ID,
+    Disk,
+    append,
+    batch,
+    fill,
+    marker,
+    replicated,
+)
+from tests.support.storage.read_only_vfs import ReadOnlyVfs
 
 
 def directory_of(

@@ -7,7 +7,7 @@ import pytest
 from ottla.core.errors import ConfigError
 from storage.inspection.places import LogFolder, Place, find_places
 from storage.vfs import OpenMode
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 LOG = "00000000000000000000.log"
 

@@ -7,7 +7,7 @@ import pytest
 from ottla.record.batch import read_header
 from storage.inspection.history import snapshot_faults
 from storage.producers import ProducerState
-from tests.support.disk import batch, replicated
+from tests.support.storage.disk import batch, replicated
 
 
 def state(*batches: tuple[int, int]) -> ProducerState:

@@ -13,10 +13,10 @@ from storage.inspection.log_check import CheckOptions
 from storage.inspection.places import find_places
 from storage.log import Log
 from storage.vfs import OpenMode
-from tests.support.compaction import COMPACTED, compact, keyed
-from tests.support.disk import Disk, append, batch
-from tests.support.memory_vfs import MemoryFile
-from tests.support.read_only_vfs import ReadOnlyVfs
+from tests.support.storage.compaction import COMPACTED, compact, keyed
+from tests.support.storage.disk import Disk, append, batch
+from tests.support.storage.memory_vfs import MemoryFile
+from tests.support.storage.read_only_vfs import ReadOnlyVfs
 
 
 def changing(disk: Disk, opened: int, change: Callable[[], object]) -> ReadOnlyVfs:

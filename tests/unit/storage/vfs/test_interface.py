@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from storage.vfs import OpenMode, OsVfs, Vfs
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.storage.memory_vfs import MemoryVfs
 
 
 @pytest.fixture(params=["os", "memory"])

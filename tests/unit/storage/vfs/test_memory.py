@@ -6,7 +6,7 @@ import io
 import pytest
 
 from storage.vfs import OpenMode
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 
 def test_what_was_synced_survives_a_power_cut() -> None:

@@ -5,7 +5,7 @@ import errno
 import pytest
 
 from storage.vfs import OpenMode, read_file, replace_file, write_all
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 
 def test_write_all_goes_on_after_short_writes() -> None:

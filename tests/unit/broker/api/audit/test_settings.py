@@ -4,7 +4,7 @@ import pytest
 
 from broker.server.settings.check import validate
 from ottla.core.errors import ConfigError
-from tests.support.node_settings import node_settings
+from tests.support.broker.node_settings import node_settings
 
 
 @pytest.mark.parametrize("name", ["__consumer_offsets", "__transaction_state", "a b", "é"])

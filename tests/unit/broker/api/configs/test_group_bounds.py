@@ -7,7 +7,7 @@ from broker.api.configs.group_bounds import GroupBounds
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ProtocolError
 from ottla.core.group_configs import GROUP_CONFIGS
-from tests.support.node_settings import node_settings
+from tests.support.broker.node_settings import node_settings
 
 
 def check(name: str, value: object, **settings: int) -> None:

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_request import CreatableTopic, CreateTopicsRequest
 from ottla.protocol.messages.create_topics_response import CreateTopicsResponse
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 def topic(name: str = "t", count: int = 3, factor: int = 2, **fields: Any) -> CreatableTopic:

@@ -12,7 +12,7 @@ from ottla.protocol.messages.produce_request import (
     TopicProduceData,
 )
 from ottla.protocol.messages.produce_response import ProduceResponse
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 BATCH = bytes(22) + b"\0" + bytes(60)
 

@@ -23,9 +23,9 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_acls_request import AclCreation, CreateAclsRequest
 from ottla.protocol.messages.delete_acls_request import DeleteAclsFilter, DeleteAclsRequest
 from ottla.protocol.messages.describe_acls_request import DescribeAclsRequest
-from tests.support.deciding_controller import DecidingController
-from tests.support.dispatched import ask
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.deciding_controller import DecidingController
+from tests.support.broker.dispatched import ask
+from tests.support.broker.fake_broker import FakeBroker
 
 ORDERS = Acl(
     ResourceType.TOPIC,

@@ -11,7 +11,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.add_raft_voter_request import AddRaftVoterRequest, Listener
 from ottla.protocol.messages.add_raft_voter_response import AddRaftVoterResponse
-from tests.support.fake_broker import CLUSTER_ID, FakeBroker
+from tests.support.broker.fake_broker import CLUSTER_ID, FakeBroker
 
 DIRECTORY = b"d" * 16
 

@@ -16,9 +16,9 @@ from ottla.protocol.messages.incremental_alter_configs_response import (
 )
 from ottla.protocol.messages.list_config_resources_request import ListConfigResourcesRequest
 from ottla.protocol.messages.list_config_resources_response import ListConfigResourcesResponse
-from tests.support.deciding_controller import DecidingController
-from tests.support.fake_broker import FakeBroker
-from tests.support.node_settings import node_settings
+from tests.support.broker.deciding_controller import DecidingController
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.node_settings import node_settings
 
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 SET, DELETE, APPEND = 0, 1, 2

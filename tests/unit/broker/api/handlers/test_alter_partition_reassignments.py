@@ -18,7 +18,7 @@ from ottla.protocol.messages.alter_partition_reassignments_request import (
 from ottla.protocol.messages.alter_partition_reassignments_response import (
     AlterPartitionReassignmentsResponse,
 )
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 class Reassigner:

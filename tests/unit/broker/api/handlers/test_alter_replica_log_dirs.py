@@ -13,7 +13,7 @@ from ottla.protocol.messages.alter_replica_log_dirs_request import (
     AlterReplicaLogDirTopic,
 )
 from ottla.protocol.messages.alter_replica_log_dirs_response import AlterReplicaLogDirsResponse
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 class Moves:

@@ -11,7 +11,7 @@ from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
 from ottla.protocol.messages.api_versions_response import ApiVersionsResponse
-from tests.support.fake_broker import CLUSTER_ID, FakeBroker
+from tests.support.broker.fake_broker import CLUSTER_ID, FakeBroker
 
 HANDLER = next(spec for spec in load_all() if spec.api_key == ApiKey.API_VERSIONS)
 

@@ -20,9 +20,9 @@ from ottla.protocol.messages.incremental_alter_configs_request import (
     AlterConfigsResource,
     IncrementalAlterConfigsRequest,
 )
-from tests.support.authorizer import Refusing
-from tests.support.fake_archive import FakeArchive
-from tests.support.fake_broker import FakeBroker
+from tests.support.archive.fake_archive import FakeArchive
+from tests.support.broker.authorizer import Refusing
+from tests.support.broker.fake_broker import FakeBroker
 
 KEY = ApiKey.INCREMENTAL_ALTER_CONFIGS
 READS = (Action.STATUS, Action.PROGRESS, Action.LIST)

@@ -41,12 +41,12 @@ from ottla.protocol.messages.produce_request import (
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest
 from ottla.protocol.messages.sasl_handshake_request import SaslHandshakeRequest
 from ottla.record.build import build_batch
-from tests.support.authorizer import Refusing
-from tests.support.dispatched import ask
-from tests.support.fake_broker import FakeBroker
-from tests.support.required_rights import Case
-from tests.support.sasl import credentials
-from tests.support.willing_broker import GROUP, MEMBER, TOKEN, TOPIC, make_willing
+from tests.support.broker.authorizer import Refusing
+from tests.support.broker.dispatched import ask
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.willing_broker import GROUP, MEMBER, TOKEN, TOPIC, make_willing
+from tests.support.security.required_rights import Case
+from tests.support.security.sasl import credentials
 
 
 class Entries(list[Entry]):

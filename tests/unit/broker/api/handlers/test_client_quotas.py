@@ -17,8 +17,8 @@ from ottla.protocol.messages.describe_client_quotas_request import (
     DescribeClientQuotasRequest,
 )
 from ottla.protocol.messages.describe_client_quotas_response import DescribeClientQuotasResponse
-from tests.support.deciding_controller import DecidingController
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.deciding_controller import DecidingController
+from tests.support.broker.fake_broker import FakeBroker
 
 EXACT, DEFAULT, ANY = 0, 1, 2
 U: QuotaEntity = (("user", "u"),)

@@ -15,7 +15,7 @@ from ottla.protocol.messages.create_partitions_request import (
     CreatePartitionsTopic,
 )
 from ottla.protocol.messages.create_partitions_response import CreatePartitionsResponse
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 def call(

@@ -10,7 +10,7 @@ from ottla.protocol.messages.create_topics_request import (
     CreatableTopicConfig,
     CreateTopicsRequest,
 )
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 from tests.unit.broker.api.handlers.create_topics_calls import call, made, topic
 
 

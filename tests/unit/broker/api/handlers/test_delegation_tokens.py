@@ -36,11 +36,11 @@ from ottla.protocol.messages.describe_delegation_token_request import (
 )
 from ottla.protocol.messages.expire_delegation_token_request import ExpireDelegationTokenRequest
 from ottla.protocol.messages.renew_delegation_token_request import RenewDelegationTokenRequest
-from tests.support.authorizer import Refusing
-from tests.support.deciding_controller import DecidingController
-from tests.support.dispatched import ask
-from tests.support.fake_broker import FakeBroker
-from tests.support.sasl import converse, scram_client
+from tests.support.broker.authorizer import Refusing
+from tests.support.broker.deciding_controller import DecidingController
+from tests.support.broker.dispatched import ask
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.security.sasl import converse, scram_client
 
 CREATE, RENEW = ApiKey.CREATE_DELEGATION_TOKEN, ApiKey.RENEW_DELEGATION_TOKEN
 EXPIRE, DESCRIBE = ApiKey.EXPIRE_DELEGATION_TOKEN, ApiKey.DESCRIBE_DELEGATION_TOKEN

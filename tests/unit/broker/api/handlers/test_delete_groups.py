@@ -6,8 +6,8 @@ from broker.api.handlers import delete_groups
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.delete_groups_request import DeleteGroupsRequest
-from tests.support.group_driver import join_request
-from tests.support.group_handlers import call, ready_cluster, versions
+from tests.support.coordinators.group_driver import join_request
+from tests.support.coordinators.group_handlers import call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 

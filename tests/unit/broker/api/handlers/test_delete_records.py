@@ -18,7 +18,7 @@ from ottla.protocol.messages.delete_records_request import (
 )
 from ottla.protocol.messages.delete_records_response import DeleteRecordsResponse
 from storage.config import LogConfig
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 from tests.support.virtual_time import run_on_virtual_time
 from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.replication.replication_support import Host, fill, lead, settled

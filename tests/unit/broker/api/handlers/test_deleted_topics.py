@@ -24,8 +24,8 @@ from ottla.core.identifiers import uuid_text
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_request import CreatableTopicConfig
 from ottla.protocol.messages.delete_topics_request import DeleteTopicsRequest
-from tests.support.authorizer import Refusing
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.authorizer import Refusing
+from tests.support.broker.fake_broker import FakeBroker
 from tests.unit.broker.api.handlers.create_topics_calls import call, made, topic
 
 ID = bytes([7] * 16)

@@ -7,7 +7,7 @@ from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_cluster_request import DescribeClusterRequest
 from ottla.protocol.messages.describe_cluster_response import DescribeClusterResponse
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 def call(fake_broker: FakeBroker, version: int = 2, **fields: Any) -> DescribeClusterResponse:

@@ -25,8 +25,8 @@ from ottla.protocol.messages.describe_configs_response import (
     DescribeConfigsResponse,
     DescribeConfigsResult,
 )
-from tests.support.fake_broker import FakeBroker
-from tests.support.node_settings import changed, node_settings
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.node_settings import changed, node_settings
 
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 

@@ -5,9 +5,9 @@ import pytest
 from broker.api.handlers import describe_groups
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.describe_groups_request import DescribeGroupsRequest
-from tests.support.group_cluster import index_of
-from tests.support.group_driver import join_request
-from tests.support.group_handlers import call, ready_cluster, versions
+from tests.support.coordinators.group_cluster import index_of
+from tests.support.coordinators.group_driver import join_request
+from tests.support.coordinators.group_handlers import call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 NOT_ASKED = -(2**31)

@@ -16,9 +16,9 @@ from ottla.protocol.messages.describe_log_dirs_response import DescribeLogDirsRe
 from storage.checkpoints import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.manager import LogManager
-from tests.support.disk import append, batch
-from tests.support.fake_broker import FakeBroker
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.storage.disk import append, batch
+from tests.support.storage.memory_vfs import MemoryVfs
 
 CAPACITY = 9_000_000
 

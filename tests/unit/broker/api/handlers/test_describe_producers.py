@@ -14,7 +14,7 @@ from ottla.protocol.messages.describe_producers_response import DescribeProducer
 from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from storage.producers import ProducerState
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 def state() -> ProducerState:

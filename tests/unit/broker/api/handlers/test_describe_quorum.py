@@ -15,7 +15,7 @@ from ottla.protocol.messages.describe_quorum_request import (
     TopicData,
 )
 from ottla.protocol.messages.describe_quorum_response import DescribeQuorumResponse
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 FOUND = pb.DescribeQuorumResponse(
     leader_id=1,

@@ -16,7 +16,7 @@ from ottla.protocol.messages.describe_topic_partitions_request import (
 from ottla.protocol.messages.describe_topic_partitions_response import (
     DescribeTopicPartitionsResponse,
 )
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 def add_topic(

@@ -12,7 +12,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.elect_leaders_request import ElectLeadersRequest, TopicPartitions
 from ottla.protocol.messages.elect_leaders_response import ElectLeadersResponse
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 class Elections:

@@ -3,7 +3,7 @@ from __future__ import annotations
 from typing import Any, cast
 
 from broker.api.discovery.endpoints import controller_for_clients, leader_hint, live_endpoint
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 def test_only_a_live_brokers_endpoint_of_the_listener_is_told(fake_broker: FakeBroker) -> None:

@@ -22,8 +22,8 @@ from ottla.protocol.messages.fetch_request import (
 )
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from storage.transaction_index import AbortedTransaction
-from tests.support.fake_broker import FakeBroker, FakePartition, FakeSlice
-from tests.support.page_cache import cold_at_first
+from tests.support.broker.fake_broker import FakeBroker, FakePartition, FakeSlice
+from tests.support.storage.page_cache import cold_at_first
 
 LIMIT = 1_000_000
 

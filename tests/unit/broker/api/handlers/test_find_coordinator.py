@@ -10,9 +10,9 @@ from controller.state import BrokerRegistration
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
-from tests.support.fake_broker import FakeBroker
-from tests.support.group_cluster import GroupCluster
-from tests.support.group_handlers import call, versions
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.coordinators.group_cluster import GroupCluster
+from tests.support.coordinators.group_handlers import call, versions
 from tests.support.in_loop import in_loop
 
 

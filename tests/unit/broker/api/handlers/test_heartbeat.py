@@ -5,8 +5,8 @@ import pytest
 from broker.api.handlers import heartbeat
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
-from tests.support.group_driver import join_request
-from tests.support.group_handlers import call, ready_cluster, versions
+from tests.support.coordinators.group_driver import join_request
+from tests.support.coordinators.group_handlers import call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 

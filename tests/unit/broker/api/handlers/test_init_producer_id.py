@@ -11,7 +11,7 @@ from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.init_producer_id_request import InitProducerIdRequest
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 def call(fake_broker: FakeBroker, version: int = 4, **fields: Any) -> tuple[int, int, int]:

@@ -12,8 +12,8 @@ from ottla.protocol.messages.join_group_request import (
     JoinGroupRequest,
     JoinGroupRequestProtocol,
 )
-from tests.support.group_cluster import GroupCluster, index_of
-from tests.support.group_handlers import call, ready_cluster, versions
+from tests.support.coordinators.group_cluster import GroupCluster, index_of
+from tests.support.coordinators.group_handlers import call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 

@@ -21,7 +21,7 @@ from ottla.protocol.messages import alter_configs_request as old_configs
 from ottla.protocol.messages import create_partitions_request as partitions
 from ottla.protocol.messages import create_topics_request as topics
 from ottla.protocol.messages import incremental_alter_configs_request as configs
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 TOO_MANY = ITEMS_MAX + 1
 

@@ -8,9 +8,9 @@ from broker.api.handlers import list_groups
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.list_groups_request import ListGroupsRequest
-from tests.support.group_cluster import GroupCluster
-from tests.support.group_driver import join_request
-from tests.support.group_handlers import call, ready_cluster, versions
+from tests.support.coordinators.group_cluster import GroupCluster
+from tests.support.coordinators.group_driver import join_request
+from tests.support.coordinators.group_handlers import call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 

@@ -13,8 +13,8 @@ from ottla.protocol.messages.list_offsets_request import (
     ListOffsetsTopic,
 )
 from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
-from tests.support.fake_broker import FakeBroker, FakePartition
-from tests.support.page_cache import cold_at_first
+from tests.support.broker.fake_broker import FakeBroker, FakePartition
+from tests.support.storage.page_cache import cold_at_first
 
 
 def call(

@@ -12,8 +12,8 @@ from ottla.protocol.messages.list_partition_reassignments_request import (
 from ottla.protocol.messages.list_partition_reassignments_response import (
     ListPartitionReassignmentsResponse,
 )
-from tests.support.cluster_states import Cluster
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.controller.cluster_states import Cluster
 
 Ongoing = dict[tuple[str, int], tuple[list[int], list[int], list[int]]]
 

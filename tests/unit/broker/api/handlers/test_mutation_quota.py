@@ -21,8 +21,8 @@ from ottla.protocol.messages.create_partitions_request import (
 )
 from ottla.protocol.messages.create_topics_request import CreatableTopic, CreateTopicsRequest
 from ottla.protocol.messages.delete_topics_request import DeleteTopicsRequest, DeleteTopicState
-from tests.support.fake_broker import FakeBroker
-from tests.support.node_settings import node_settings
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.node_settings import node_settings
 
 THROTTLED = ErrorCode.THROTTLING_QUOTA_EXCEEDED
 RATE, BURST_SECONDS = 1.0, 10

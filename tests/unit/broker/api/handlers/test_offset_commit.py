@@ -12,8 +12,8 @@ from ottla.protocol.messages.offset_commit_request import (
     OffsetCommitRequestPartition,
     OffsetCommitRequestTopic,
 )
-from tests.support.group_cluster import GroupCluster
-from tests.support.group_handlers import TOPIC_ID, call, ready_cluster, versions
+from tests.support.coordinators.group_cluster import GroupCluster
+from tests.support.coordinators.group_handlers import TOPIC_ID, call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 

@@ -9,9 +9,9 @@ from ottla.protocol.messages.offset_delete_request import (
     OffsetDeleteRequestTopic,
 )
 from ottla.protocol.messages.offset_delete_response import OffsetDeleteResponse
-from tests.support.group_cluster import GroupCluster
-from tests.support.group_driver import join_request
-from tests.support.group_handlers import call, ready_cluster
+from tests.support.coordinators.group_cluster import GroupCluster
+from tests.support.coordinators.group_driver import join_request
+from tests.support.coordinators.group_handlers import call, ready_cluster
 from tests.support.in_loop import in_loop
 
 

@@ -13,8 +13,8 @@ from ottla.protocol.messages.offset_fetch_request import (
     OffsetFetchRequestTopic,
     OffsetFetchRequestTopics,
 )
-from tests.support.group_cluster import GroupCluster, index_of
-from tests.support.group_handlers import TOPIC_ID, call, ready_cluster, versions
+from tests.support.coordinators.group_cluster import GroupCluster, index_of
+from tests.support.coordinators.group_handlers import TOPIC_ID, call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 FORMER_ID = bytes([5] * 16)

@@ -10,7 +10,7 @@ from ottla.protocol.messages.offset_for_leader_epoch_request import (
     OffsetForLeaderPartition,
     OffsetForLeaderTopic,
 )
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 def request(current: int, epoch: int, topic: str = "t") -> OffsetForLeaderEpochRequest:

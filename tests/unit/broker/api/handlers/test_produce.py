@@ -16,7 +16,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_request import ProduceRequest
 from ottla.protocol.messages.produce_response import ProduceResponse
 from ottla.record.build import build_batch
-from tests.support.fake_broker import FakeBroker, FakePartition
+from tests.support.broker.fake_broker import FakeBroker, FakePartition
 from tests.unit.broker.api.handlers.produce_calls import BATCH, call, codes, request
 
 

@@ -72,13 +72,13 @@ from ottla.protocol.messages.produce_request import (
     TopicProduceData,
 )
 from ottla.record.build import build_batch
-from tests.support.authorizer import Refusing
-from tests.support.dispatched import ask
-from tests.support.fake_broker import FakeBroker
-from tests.support.group_cluster import index_of
-from tests.support.group_handlers import call, ready_cluster
+from tests.support.broker.authorizer import Refusing
+from tests.support.broker.dispatched import ask
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.node_settings import node_settings
+from tests.support.coordinators.group_cluster import index_of
+from tests.support.coordinators.group_handlers import call, ready_cluster
 from tests.support.in_loop import in_loop
-from tests.support.node_settings import node_settings
 
 OF_THE_CLUSTER = [
     spec

@@ -16,10 +16,10 @@ from broker.api.security.access import CLUSTER_NAME, Access, ResourceType
 from broker.api.security.permissions import REFUSAL_CODES
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.entity_table import PATHS
-from tests.support.authorizer import Refusing
-from tests.support.dispatched import ask
-from tests.support.error_codes import error_codes
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.authorizer import Refusing
+from tests.support.broker.dispatched import ask
+from tests.support.broker.error_codes import error_codes
+from tests.support.broker.fake_broker import FakeBroker
 
 NAME = "refused"
 KINDS = {

@@ -10,7 +10,7 @@ from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.remove_raft_voter_request import RemoveRaftVoterRequest
 from ottla.protocol.messages.remove_raft_voter_response import RemoveRaftVoterResponse
-from tests.support.fake_broker import CLUSTER_ID, FakeBroker
+from tests.support.broker.fake_broker import CLUSTER_ID, FakeBroker
 
 
 def call(

@@ -1,6 +1,6 @@
 """Each right that an API needs: without it the request is refused, and with it the request works.
 
-The requests and their rights are those of Apache Kafka (tests/support/required_rights.py).
+The requests and their rights are those of Apache Kafka (tests/support/security/required_rights.py).
 `HandlerSpec.access`, from which docs/rights.md is made, has to list the same rights.
 """
 
@@ -19,10 +19,11 @@ from broker.api.security.session import Session
 from ottla.core.acls import CLUSTER_NAME, Acl, Operation, ResourceType
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
-from tests.support.dispatched import ask
-from tests.support.error_codes import error_codes
-from tests.support.fake_broker import FakeBroker
-from tests.support.required_rights import (
+from tests.support.broker.dispatched import ask
+from tests.support.broker.error_codes import error_codes
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.willing_broker import GROUP, TOPIC, make_willing
+from tests.support.security.required_rights import (
     CASES,
     MISSING,
     NEW_TOPIC,
@@ -34,7 +35,6 @@ from tests.support.required_rights import (
     allowed,
     allowed_all_but,
 )
-from tests.support.willing_broker import GROUP, TOPIC, make_willing
 
 CLIENT = "User:client"
 OF_THE_TOPIC = [

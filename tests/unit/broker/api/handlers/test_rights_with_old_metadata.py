@@ -17,10 +17,17 @@ from broker.api.security.forwarded import FORWARDED
 from ottla.core.acls import Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
-from tests.support.error_codes import error_codes
-from tests.support.lagging_broker import CLIENT, Broker, id_paths
-from tests.support.required_rights import CASES, MISSING, Case, Need, allowed, allowed_all_but
-from tests.support.willing_broker import GROUP, TOPIC
+from tests.support.broker.error_codes import error_codes
+from tests.support.broker.lagging_broker import CLIENT, Broker, id_paths
+from tests.support.broker.willing_broker import GROUP, TOPIC
+from tests.support.security.required_rights import (
+    CASES,
+    MISSING,
+    Case,
+    Need,
+    allowed,
+    allowed_all_but,
+)
 
 VERSIONS_MAX = {spec.api_key: spec.max_version for spec in load_all()}
 

@@ -14,7 +14,7 @@ from controller.state import QuotasChanged
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.share_fetch_request import FetchPartition, FetchTopic, ForgottenTopic
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_broker import ShareBroker, Worker, acquired, errors
+from tests.support.shares.share_broker import ShareBroker, Worker, acquired, errors
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
 

@@ -16,10 +16,10 @@ from broker.api.handlers import (
 from broker.shares.state.interfaces import DeliveryState, ShareKey, StateBatch
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.share_group_describe_request import ShareGroupDescribeRequest
-from tests.support.group_handlers import call
+from tests.support.coordinators.group_handlers import call
 from tests.support.in_loop import in_loop
-from tests.support.share_group_cluster import GROUP, ShareGroupCluster, T, U
-from tests.support.share_group_requests import (
+from tests.support.shares.share_group_cluster import GROUP, ShareGroupCluster, T, U
+from tests.support.shares.share_group_requests import (
     alter_starts,
     delete_starts,
     describe_starts,

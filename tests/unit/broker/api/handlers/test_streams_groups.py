@@ -26,8 +26,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages import streams_group_heartbeat_request as sent
 from ottla.protocol.messages import streams_group_topology_description_update_request as pushed
 from ottla.protocol.messages.streams_group_describe_request import StreamsGroupDescribeRequest
-from tests.support.group_cluster import GroupCluster
-from tests.support.group_handlers import TOPIC_ID, services_of
+from tests.support.coordinators.group_cluster import GroupCluster
+from tests.support.coordinators.group_handlers import TOPIC_ID, services_of
 from tests.support.in_loop import in_loop
 
 LOG = sent.TopicInfo("log", 0, 2, [sent.KeyValue("cleanup.policy", "compact")])

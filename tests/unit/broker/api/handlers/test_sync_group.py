@@ -8,8 +8,8 @@ from ottla.protocol.messages.sync_group_request import (
     SyncGroupRequest,
     SyncGroupRequestAssignment,
 )
-from tests.support.group_driver import join_request
-from tests.support.group_handlers import call, ready_cluster, versions
+from tests.support.coordinators.group_driver import join_request
+from tests.support.coordinators.group_handlers import call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 

@@ -10,7 +10,7 @@ import pytest
 from broker.control import topic_creation
 from broker.control.topic_creation import TopicCreation
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 def run(test: Coroutine[Any, Any, None]) -> None:

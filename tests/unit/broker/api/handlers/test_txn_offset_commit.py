@@ -12,7 +12,7 @@ from ottla.protocol.messages.txn_offset_commit_request import (
     TxnOffsetCommitRequestPartition,
     TxnOffsetCommitRequestTopic,
 )
-from tests.support.group_handlers import ready_cluster, versions
+from tests.support.coordinators.group_handlers import ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 

@@ -9,7 +9,7 @@ from broker.api.handlers import unregister_broker
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.unregister_broker_request import UnregisterBrokerRequest
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 @pytest.mark.parametrize(

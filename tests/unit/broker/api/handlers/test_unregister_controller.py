@@ -10,7 +10,7 @@ from broker.api.handlers import unregister_controller
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.unregister_controller_request import UnregisterControllerRequest
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,8 @@ from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.update_features_request import FeatureUpdateKey, UpdateFeaturesRequest
 from ottla.protocol.messages.update_features_response import UpdateFeaturesResponse
-from tests.support.deciding_controller import DecidingController
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.deciding_controller import DecidingController
+from tests.support.broker.fake_broker import FakeBroker
 
 FEATURE = "transaction.version"
 

@@ -19,9 +19,9 @@ from ottla.protocol.messages.describe_user_scram_credentials_request import (
     DescribeUserScramCredentialsRequest,
     UserName,
 )
-from tests.support.deciding_controller import DecidingController
-from tests.support.dispatched import ask
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.deciding_controller import DecidingController
+from tests.support.broker.dispatched import ask
+from tests.support.broker.fake_broker import FakeBroker
 
 SHA_256, SHA_512 = ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512
 SALT = b"0123456789abcdef"

@@ -25,8 +25,8 @@ from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRe
 from ottla.protocol.messages.renew_delegation_token_request import RenewDelegationTokenRequest
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest
 from ottla.protocol.messages.sasl_handshake_request import SaslHandshakeRequest
-from tests.support.dispatched import ask
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.dispatched import ask
+from tests.support.broker.fake_broker import FakeBroker
 
 NOT_ASKED = -(2**31)
 OF_A_TOPIC = 3576

@@ -17,7 +17,7 @@ from ottla.protocol.messages.write_txn_markers_request import (
     WriteTxnMarkersRequest,
 )
 from ottla.protocol.messages.write_txn_markers_response import WriteTxnMarkersResponse
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
 
 CODES = (ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.NONE)
 

@@ -21,7 +21,7 @@ from broker.api.security.authorizer import AllowAll
 from broker.common.measures import ErrorCounts
 from ottla.core.clock import ManualClock
 from ottla.protocol.api import ApiKey
-from tests.support.transport import FakeTransport
+from tests.support.broker.transport import FakeTransport
 
 SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
 

@@ -1,5 +1,5 @@
 """The connection's own decisions, with a transport that only remembers; see also
-tests/integration/test_network.py."""
+tests/integration/network/test_network.py."""
 
 from __future__ import annotations
 

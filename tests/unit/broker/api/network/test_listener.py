@@ -1,4 +1,4 @@
-"""Admission and the idle sweep; binding and draining are in tests/integration/test_network.py."""
+"""Admission and the idle sweep; binding and draining are in tests/integration/network."""
 
 from __future__ import annotations
 

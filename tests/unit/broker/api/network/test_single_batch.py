@@ -26,8 +26,8 @@ from ottla.protocol.messages.produce_request import (
     TopicProduceData,
 )
 from ottla.protocol.messages.produce_response import ProduceResponse
-from tests.support.disk import hold_writes, write
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.fake_broker import FakeBroker
+from tests.support.storage.disk import hold_writes, write
 from tests.support.turns.measuring import frame_of
 from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.api.network.connection_fakes import FakeQuotas, Fixture

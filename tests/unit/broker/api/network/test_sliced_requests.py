@@ -25,7 +25,7 @@ from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRe
 from ottla.protocol.messages.metadata_response import MetadataResponse, MetadataResponseTopic
 from storage import time_slicing
 from storage.time_slicing import paced
-from tests.support.authorizer import Refusing
+from tests.support.broker.authorizer import Refusing
 from tests.support.in_loop import in_loop, turns
 from tests.support.turns.measuring import Response, frame_of
 from tests.support.waiting import SECONDS_MAX

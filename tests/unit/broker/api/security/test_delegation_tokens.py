@@ -13,7 +13,7 @@ from broker.control.metadata_cache import MetadataCache
 from controller.state import ClusterState, DelegationToken, DelegationTokenRemoved
 from ottla.core.clock import ManualClock
 from ottla.core.scram import ScramMechanism
-from tests.support.sasl import converse, scram_client
+from tests.support.security.sasl import converse, scram_client
 
 CLOCK = ManualClock(timestamp_ms=0)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from broker.api.security.distinguished_name import subject_name
-from tests.support.certificates import Authority
+from tests.support.security.certificates import Authority
 
 CN, C, O, OU = "550403", "550406", "55040a", "55040b"  # noqa: E741
 DC, UID = "0992268993f22c640119", "0992268993f22c640101"

@@ -18,7 +18,7 @@ from ottla.protocol.messages.offset_commit_request import (
     OffsetCommitRequest,
     OffsetCommitRequestTopic,
 )
-from tests.support.authorizer import Refusing
+from tests.support.broker.authorizer import Refusing
 
 READ_GROUP = Access(Operation.READ, ResourceType.GROUP)
 READ_TOPIC = Access(Operation.READ, ResourceType.TOPIC)

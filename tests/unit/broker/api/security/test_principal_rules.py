@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from broker.api.security.principal_rules import PrincipalRules
-from tests.support.certificates import Authority
+from tests.support.security.certificates import Authority
 
 
 def without_subject(folder: Path, *alternative_names: str) -> bytes:

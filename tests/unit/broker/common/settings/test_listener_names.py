@@ -14,7 +14,7 @@ from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
 from ottla.core.errors import ConfigError
 from storage.setting_fields import setting
-from tests.support.node_settings import CLUSTER_ID
+from tests.support.broker.node_settings import CLUSTER_ID
 
 ENVIRONMENT = {
     "OTTLA_NODE_ID": "1",

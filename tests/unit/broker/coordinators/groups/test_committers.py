@@ -8,8 +8,8 @@ import pytest
 
 from broker.coordinators.groups.requests import CommitRequest, FetchRequest
 from ottla.core.errors import ErrorCode
-from tests.support.consumer_driver import TOPIC, ConsumerDriver, subscription
-from tests.support.group_driver import GROUP, GroupDriver, offset
+from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
+from tests.support.coordinators.group_driver import GROUP, GroupDriver, offset
 
 ILLEGAL = ErrorCode.ILLEGAL_GENERATION
 UNKNOWN = ErrorCode.UNKNOWN_MEMBER_ID

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import LeavingMember
-from tests.support.group_driver import SETTINGS, GroupDriver, offset
+from tests.support.coordinators.group_driver import SETTINGS, GroupDriver, offset
 from tests.unit.broker.coordinators.groups.classic.member_metadata import subscription
 
 HOUR = 3_600_000

@@ -17,8 +17,8 @@ from broker.coordinators.groups.requests import (
 )
 from broker.coordinators.groups.stored import CommittedOffset
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.group_cluster import PARTITIONS, GroupCluster, code_of, index_of
-from tests.support.group_driver import join_request
+from tests.support.coordinators.group_cluster import PARTITIONS, GroupCluster, code_of, index_of
+from tests.support.coordinators.group_driver import join_request
 from tests.support.in_loop import in_loop, turns
 
 ID_1, ID_2 = bytes([1] * 16), bytes([2] * 16)

@@ -19,7 +19,7 @@ from controller.state import (
 )
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
-from tests.support.group_cluster import GroupCluster, code_of, index_of
+from tests.support.coordinators.group_cluster import GroupCluster, code_of, index_of
 from tests.support.in_loop import in_loop, turns
 
 OLD, NEW = bytes([1] * 16), bytes([2] * 16)

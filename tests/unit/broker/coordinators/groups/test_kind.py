@@ -17,7 +17,7 @@ from broker.coordinators.groups.kind import GroupKind, KindRequest
 from broker.coordinators.groups.requests import LeavingMember
 from broker.coordinators.groups.stored import GroupPart
 from ottla.core.errors import ErrorCode
-from tests.support.group_driver import GROUP, GroupDriver, offset
+from tests.support.coordinators.group_driver import GROUP, GroupDriver, offset
 
 SESSION_MS = 5_000
 

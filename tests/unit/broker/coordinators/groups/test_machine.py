@@ -10,8 +10,8 @@ from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import GroupDescription, GroupListing, LeavingMember
 from broker.coordinators.groups.stored import OffsetRecord
 from ottla.core.errors import ErrorCode
-from tests.support.consumer_driver import subscription
-from tests.support.group_driver import PENDING, GroupDriver, offset
+from tests.support.coordinators.consumer_driver import subscription
+from tests.support.coordinators.group_driver import PENDING, GroupDriver, offset
 
 
 def describe(driver: GroupDriver, group_id: str = "group") -> Any:

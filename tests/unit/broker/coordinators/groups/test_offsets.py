@@ -5,7 +5,7 @@ from dataclasses import replace
 from broker.coordinators.groups.offsets import OffsetStore
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from ottla.core.errors import ErrorCode
-from tests.support.group_driver import SETTINGS, GroupDriver, offset
+from tests.support.coordinators.group_driver import SETTINGS, GroupDriver, offset
 
 ID_1, ID_2 = bytes([1] * 16), bytes([2] * 16)
 

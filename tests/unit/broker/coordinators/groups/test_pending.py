@@ -4,7 +4,7 @@ from broker.coordinators.groups.pending import PendingOffsets
 from broker.coordinators.groups.requests import OffsetToCommit
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from ottla.core.errors import ErrorCode
-from tests.support.group_driver import GROUP, GroupDriver, pending_offsets
+from tests.support.coordinators.group_driver import GROUP, GroupDriver, pending_offsets
 
 ID_1, ID_2 = bytes([1] * 16), bytes([2] * 16)
 

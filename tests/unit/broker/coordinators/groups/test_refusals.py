@@ -10,8 +10,8 @@ import pytest
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat
 from broker.coordinators.groups.requests import CommitRequest, HeartbeatRequest, OffsetToCommit
 from ottla.core.errors import ErrorCode
-from tests.support.group_cluster import GroupCluster, code_of, index_of
-from tests.support.group_driver import SETTINGS, join_request
+from tests.support.coordinators.group_cluster import GroupCluster, code_of, index_of
+from tests.support.coordinators.group_driver import SETTINGS, join_request
 from tests.support.in_loop import in_loop, turns
 
 GROUP = "group"

@@ -8,7 +8,7 @@ from broker.common.restore_mark import RESTORE_MARK_KEY
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.machine import GroupMachine
 from ottla.core.errors import ErrorCode
-from tests.support.group_driver import GroupDriver, offset
+from tests.support.coordinators.group_driver import GroupDriver, offset
 
 TOPIC_ID = b"restored topic 1"
 

@@ -12,9 +12,9 @@ from broker.coordinators.runtime.machine import Turn
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.time_slicing import FREE_STEPS, pause
-from tests.support.group_cluster import GroupCluster, code_of, index_of
-from tests.support.group_driver import GROUP, join_request, offset
-from tests.support.group_handlers import ready_cluster
+from tests.support.coordinators.group_cluster import GroupCluster, code_of, index_of
+from tests.support.coordinators.group_driver import GROUP, join_request, offset
+from tests.support.coordinators.group_handlers import ready_cluster
 from tests.support.in_loop import in_loop, turns
 from tests.support.waiting import attempts
 

@@ -36,8 +36,8 @@ from ottla.protocol.messages.group_metadata_key import GroupMetadataKey
 from ottla.protocol.messages.offset_commit_key import OffsetCommitKey
 from ottla.protocol.messages.transaction_log_key import TransactionLogKey
 from ottla.record.build import build_batch
+from tests.support.coordinators.memory_partition import MemoryPartition
 from tests.support.in_loop import in_loop
-from tests.support.memory_partition import MemoryPartition
 
 NEWER = 99
 KEYS: list[tuple[int, Message]] = [

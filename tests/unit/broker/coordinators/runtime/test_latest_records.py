@@ -17,9 +17,9 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, patch_offset_and_epoch
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
-from tests.support.group_driver import SETTINGS
+from tests.support.coordinators.group_driver import SETTINGS
+from tests.support.coordinators.memory_partition import MemoryPartition, MemorySlice
 from tests.support.in_loop import in_loop
-from tests.support.memory_partition import MemoryPartition, MemorySlice
 
 
 def commit(partition: int, offset: int | None, metadata: str = "") -> tuple[bytes, bytes | None]:

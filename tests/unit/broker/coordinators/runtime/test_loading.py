@@ -7,9 +7,9 @@ import pytest
 from broker.coordinators.runtime.loading import LoadResult, replay_log, wait_loaded
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.build import build_batch
-from tests.support.counting_machine import CountingMachine
+from tests.support.coordinators.counting_machine import CountingMachine
+from tests.support.coordinators.memory_partition import MemoryPartition
 from tests.support.in_loop import in_loop, turns
-from tests.support.memory_partition import MemoryPartition
 
 
 def append(partition: MemoryPartition, *records: tuple[bytes, bytes | None], **how: bool) -> None:

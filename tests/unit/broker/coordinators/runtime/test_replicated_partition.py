@@ -9,7 +9,7 @@ import pytest
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition, translate
 from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.support.memory_partition import MemoryPartition
+from tests.support.coordinators.memory_partition import MemoryPartition
 
 
 def _typed(real: Partition, twin: MemoryPartition) -> tuple[ReplicatedPartition, ...]:

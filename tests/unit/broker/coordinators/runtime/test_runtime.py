@@ -9,9 +9,9 @@ from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from ottla.core.clock import ManualClock, SystemClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
-from tests.support.counting_machine import CountingMachine
+from tests.support.coordinators.counting_machine import CountingMachine
+from tests.support.coordinators.memory_partition import MemoryPartition
 from tests.support.in_loop import in_loop, turns
-from tests.support.memory_partition import MemoryPartition
 from tests.support.waiting import SECONDS_MAX
 
 

@@ -12,9 +12,9 @@ from broker.replication.interfaces import TransactionMarker
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import read_header
-from tests.support.counting_machine import CountingMachine
+from tests.support.coordinators.counting_machine import CountingMachine
+from tests.support.coordinators.memory_partition import MemoryPartition
 from tests.support.in_loop import in_loop, turns
-from tests.support.memory_partition import MemoryPartition
 
 
 class Fixture:

@@ -15,7 +15,7 @@ from controller.state import ALL_BROKERS, BROKER, TOPIC
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.topic_configs import topic_configs_fault
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop
 
 OLD = {"cleanup.policy": "compact", "compression.type": "producer", "segment.bytes": "104857600"}

@@ -15,7 +15,7 @@ from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.simulation.loop import Process, VirtualLoop
-from tests.support.memory_partition import MemoryPartition
+from tests.support.coordinators.memory_partition import MemoryPartition
 from tests.unit.broker.coordinators.transactions.fake_leaders import FakeLeaders
 
 

@@ -8,7 +8,7 @@ from broker.coordinators.transactions.records import EPOCH_GIVEN_MAX, StoredTran
 from broker.coordinators.transactions.requests import NeedsProducerId, ProducerIdentity
 from broker.coordinators.transactions.states import TransactionState as State
 from ottla.core.errors import ErrorCode
-from tests.support.transaction_driver import TransactionDriver
+from tests.support.coordinators.transaction_driver import TransactionDriver
 
 A, B = ("t", 0), ("t", 1)
 

@@ -26,8 +26,8 @@ from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
+from tests.support.coordinators.memory_partition import MemoryPartition
 from tests.support.in_loop import in_loop, turns
-from tests.support.memory_partition import MemoryPartition
 
 COMMIT_MS = 5_000
 NEW = ProducerIdentity(900, 0)

@@ -20,7 +20,7 @@ from broker.coordinators.transactions.records import (
 from broker.coordinators.transactions.requests import NeedsProducerId, ProducerIdentity
 from broker.coordinators.transactions.states import TransactionState as State
 from ottla.core.errors import ErrorCode
-from tests.support.transaction_driver import TransactionDriver
+from tests.support.coordinators.transaction_driver import TransactionDriver
 
 A = ("t", 0)
 P, Q = 100, 200

@@ -15,7 +15,7 @@ from ottla.core.problems import ProblemKind
 from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from storage.producers import ProducerState
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 from tests.support.waiting import async_wait_until
 
 IDLE_MS = 600_000

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from broker.http.metrics.network import audit_families
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 
 
 def test_written_and_lost_entries_are_shown() -> None:

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from broker.common.certificates import Renewed
 from broker.http.metrics.node import certificate_families
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 
 
 def test_each_certificate_reports_when_it_expires() -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from broker.http.metrics import controller as module
 from broker.http.metrics.controller import controller_families
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 
 
 def quorum(leader_id: int | None = 1) -> Any:

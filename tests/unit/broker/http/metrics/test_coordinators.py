@@ -15,8 +15,8 @@ from broker.http.metrics import coordinators as module
 from broker.http.metrics.coordinators import group_families, runtime_families, transaction_families
 from broker.http.metrics.families import LeftOut
 from broker.replication.partition_machine import Role
-from tests.support.metrics_page import values
-from tests.support.transaction_driver import TransactionDriver
+from tests.support.broker.metrics_page import values
+from tests.support.coordinators.transaction_driver import TransactionDriver
 
 TOPIC_ID, OTHER_ID = bytes([1] * 16), bytes([2] * 16)
 

@@ -8,7 +8,7 @@ from broker.common.measures import Durations, ErrorCounts
 from broker.http.metrics.network import network_families
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 
 
 def test_each_count_of_the_client_ports_has_its_series() -> None:

@@ -4,7 +4,7 @@ from broker.common.measures import LoopLag
 from broker.http.metrics.node import node_families
 from broker.http.readiness import Readiness
 from ottla import __version__
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 
 
 def test_a_node_tells_its_version_readiness_and_lag() -> None:

@@ -11,8 +11,8 @@ from broker.replication.partition_machine import Role
 from ottla.core.clock import ManualClock
 from ottla.record.batch import read_header
 from storage.producers import ProducerState
-from tests.support.disk import batch
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
+from tests.support.storage.disk import batch
 
 
 def partition(*opened_ms: int, role: Role = Role.LEADER) -> Any:

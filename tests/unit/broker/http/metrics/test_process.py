@@ -6,7 +6,7 @@ import time
 import pytest
 
 from broker.http.metrics.node import ProcessReader
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 
 
 def test_a_process_reports_what_it_uses() -> None:

@@ -10,7 +10,7 @@ from broker.http.metrics.families import LeftOut
 from broker.http.metrics.replicas import replica_families, topic_families
 from broker.replication.partition_machine import Role
 from broker.replication.traffic import TopicTraffic
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 
 
 def partition(index: int, role: Role, isr: tuple[int, ...] = (1, 2), behind: int = 0) -> Any:

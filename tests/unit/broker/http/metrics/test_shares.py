@@ -9,7 +9,7 @@ from broker.http.metrics import shares
 from broker.http.metrics.families import LeftOut
 from broker.shares.delivery.machine import Counts
 from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 
 JOBS, DELETED = bytes([1] * 16), bytes([2] * 16)
 BOUNDS = {0: (0, 10), 1: (6, 10), 2: (0, 10)}

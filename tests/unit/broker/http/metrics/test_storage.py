@@ -6,7 +6,7 @@ from typing import Any, cast
 from broker.http.metrics.storage import storage_families
 from storage.free_space import UNLIMITED, FreeSpace
 from storage.work_counts import WorkCounts
-from tests.support.metrics_page import values
+from tests.support.broker.metrics_page import values
 
 
 def directory(path: str, *, offline: bool = False, free: int = UNLIMITED, reserve: int = 0) -> Any:

@@ -20,9 +20,9 @@ from controller.state import ClusterState
 from ottla.core.clock import ManualClock
 from storage.directory import LogDirectory, StopState
 from storage.vfs import replace_file
-from tests.support.cluster_states import CLUSTER, Cluster
-from tests.support.lost_quorum import copy_of, log_directory
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.controller.cluster_states import CLUSTER, Cluster
+from tests.support.controller.lost_quorum import copy_of, log_directory
+from tests.support.storage.memory_vfs import MemoryVfs
 
 PATHS = ("/a", "/b")
 

@@ -10,9 +10,9 @@ from broker.node.recovery.inventory import Inventory, export_line, parse_lines, 
 from broker.node.recovery.metadata_copy import COPY_NAME, PREVIOUS_NAME
 from ottla.core.errors import ConfigError
 from storage.vfs import read_file, replace_file
-from tests.support.cluster_states import Cluster
-from tests.support.lost_quorum import copy_of, log_directory, stray, write_log
-from tests.support.memory_vfs import MemoryVfs
+from tests.support.controller.cluster_states import Cluster
+from tests.support.controller.lost_quorum import copy_of, log_directory, stray, write_log
+from tests.support.storage.memory_vfs import MemoryVfs
 
 TOPIC_ID = b"t" * 16
 SEGMENT = "/log/t-0/00000000000000000000"

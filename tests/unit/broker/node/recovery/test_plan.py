@@ -17,8 +17,8 @@ from controller.rules import rules_of
 from controller.state import TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid
-from tests.support.cluster_states import CLUSTER, Cluster
-from tests.support.lost_quorum import copy_of, found, inventory
+from tests.support.controller.cluster_states import CLUSTER, Cluster
+from tests.support.controller.lost_quorum import copy_of, found, inventory
 from tests.unit.controller.archive_states import ID, restored_and_deleted
 
 OTHER_ID = b"o" * 16

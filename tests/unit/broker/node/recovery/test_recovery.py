@@ -18,9 +18,9 @@ from controller.quorum.snapshot import load_snapshot
 from controller.rules import LEVEL_MAX
 from ottla.core.errors import ConfigError
 from storage.vfs import read_file, replace_file
-from tests.support.cluster_states import CLUSTER, Cluster
-from tests.support.lost_quorum import copy_of, log_directory, write_log
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.controller.cluster_states import CLUSTER, Cluster
+from tests.support.controller.lost_quorum import copy_of, log_directory, write_log
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 TERM = 4
 TOPIC_ID = b"t" * 16

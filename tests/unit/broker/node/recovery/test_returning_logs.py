@@ -11,9 +11,9 @@ from broker.node.recovery.returning_logs import return_logs
 from controller.state import ClusterState
 from storage import marks, names
 from storage.directory import LogDirectory, StopState
-from tests.support.cluster_states import CLUSTER, Cluster
-from tests.support.lost_quorum import log_directory, stray, write_log
-from tests.support.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.controller.cluster_states import CLUSTER, Cluster
+from tests.support.controller.lost_quorum import log_directory, stray, write_log
+from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 
 OLD_ID, NEW_ID = b"a" * 16, b"b" * 16
 

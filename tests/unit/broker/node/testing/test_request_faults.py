@@ -28,8 +28,8 @@ from ottla.protocol.api import (
 from ottla.protocol.generation.schema import MessageSchema, Structure
 from ottla.record.build import build_batch
 from tests.property.protocol_trees import SCHEMAS, build, project
-from tests.support.error_codes import error_codes
-from tests.support.fake_broker import FakeBroker
+from tests.support.broker.error_codes import error_codes
+from tests.support.broker.fake_broker import FakeBroker
 from tests.support.in_loop import in_loop, turns
 
 CODE = ErrorCode.POLICY_VIOLATION

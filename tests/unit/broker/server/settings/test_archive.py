@@ -7,7 +7,7 @@ import pytest
 from broker.server.settings.check import validate
 from ottla.core.errors import ConfigError
 from storage.archive.stores import open_store
-from tests.support.node_settings import node_settings
+from tests.support.broker.node_settings import node_settings
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ import pytest
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
 from ottla.core.errors import ConfigError
-from tests.support.certificates import Authority, Signed
-from tests.support.node_settings import changed, node_settings
+from tests.support.broker.node_settings import changed, node_settings
+from tests.support.security.certificates import Authority, Signed
 
 pytestmark = pytest.mark.process
 

@@ -5,8 +5,8 @@ import pytest
 from broker.common.addresses import Address, is_loopback
 from broker.server.settings.check import validate
 from ottla.core.errors import ConfigError
-from tests.support.certificates import Authority
-from tests.support.node_settings import changed, node_settings
+from tests.support.broker.node_settings import changed, node_settings
+from tests.support.security.certificates import Authority
 
 BASE = node_settings()
 

@@ -2,7 +2,7 @@ import pytest
 
 from broker.server.settings.exposure import RegistryAddress, exposure_of
 from ottla.core.errors import ConfigError, ProtocolError
-from tests.support.node_settings import node_settings
+from tests.support.broker.node_settings import node_settings
 
 LOOPBACK, BEYOND = "127.0.0.1:1", "0.0.0.0:1"
 

@@ -13,7 +13,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.topic_configs import TOPIC_CONFIGS
 from storage.config import LogConfig
 from storage.setting_fields import UpdateMode, environment_name
-from tests.support.node_settings import node_settings
+from tests.support.broker.node_settings import node_settings
 
 
 def test_every_declaration_has_what_a_manual_needs() -> None:

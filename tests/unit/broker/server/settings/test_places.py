@@ -2,7 +2,7 @@ import pytest
 
 from broker.server.settings.check import validate
 from ottla.core.errors import ConfigError
-from tests.support.node_settings import changed, node_settings
+from tests.support.broker.node_settings import changed, node_settings
 
 BASE = node_settings()
 

@@ -10,8 +10,8 @@ import pytest
 from broker.api.security.sasl.issuers import issuers_of
 from broker.server.settings.check import validate
 from ottla.core.errors import ConfigError
-from tests.support.identity_provider import IdentityProvider
-from tests.support.node_settings import changed, node_settings
+from tests.support.broker.node_settings import changed, node_settings
+from tests.support.security.identity_provider import IdentityProvider
 
 BASE = changed(
     node_settings(),

@@ -9,7 +9,7 @@ from broker.shares.delivery.acknowledgements import AcknowledgeType
 from broker.shares.delivery.machine import Counts
 from broker.shares.state.interfaces import DeadLetterCause, DeliveryState
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_broker import ShareBroker, Worker, acquired, errors, partitions_of
+from tests.support.shares.share_broker import ShareBroker, Worker, acquired, errors, partitions_of
 from tests.unit.broker.replication.replication_support import lead
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType

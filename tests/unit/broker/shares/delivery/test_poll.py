@@ -7,7 +7,7 @@ from broker.shares.delivery.acknowledgements import (
     AcknowledgeType,
 )
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_broker import ShareBroker, Worker, acquired, partitions_of
+from tests.support.shares.share_broker import ShareBroker, Worker, acquired, partitions_of
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
 

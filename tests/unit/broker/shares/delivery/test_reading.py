@@ -15,8 +15,8 @@ from ottla.record.batch import iter_headers
 from ottla.record.build import build_batch
 from storage.slices import LogSlice
 from tests.support.in_loop import in_loop, turns
-from tests.support.page_cache import cold_at_first
-from tests.support.share_broker import ShareBroker, Worker, acquired, errors, partitions_of
+from tests.support.shares.share_broker import ShareBroker, Worker, acquired, errors, partitions_of
+from tests.support.storage.page_cache import cold_at_first
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
 

@@ -7,7 +7,7 @@ from broker.shares.delivery.acknowledgements import (
     AcknowledgeType,
 )
 from tests.support.in_loop import in_loop
-from tests.support.share_broker import ShareBroker, Worker, acquired, errors
+from tests.support.shares.share_broker import ShareBroker, Worker, acquired, errors
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
 

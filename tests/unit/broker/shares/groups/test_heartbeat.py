@@ -9,7 +9,7 @@ from controller.state import GROUP as GROUP_RESOURCE
 from controller.state import ConfigsChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop
-from tests.support.share_group_cluster import GROUP, ShareGroupCluster, T, U, refusal
+from tests.support.shares.share_group_cluster import GROUP, ShareGroupCluster, T, U, refusal
 
 
 @in_loop

@@ -9,9 +9,9 @@ import pytest
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat
 from broker.coordinators.groups.requests import CommitRequest, FetchRequest
 from ottla.core.errors import ErrorCode
-from tests.support.group_driver import join_request, offset
+from tests.support.coordinators.group_driver import join_request, offset
 from tests.support.in_loop import in_loop
-from tests.support.share_group_cluster import GROUP, ShareGroupCluster, T, refusal
+from tests.support.shares.share_group_cluster import GROUP, ShareGroupCluster, T, refusal
 
 CONSUMER = ConsumerHeartbeat(GROUP, "c", 0, None, None, "", "", 1, ("t",), None, frozenset())
 COMMIT = CommitRequest(GROUP, "", None, -1, (offset(5),))

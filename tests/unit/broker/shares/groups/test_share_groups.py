@@ -11,9 +11,9 @@ from broker.shares.groups.requests import ListTopics
 from broker.shares.groups.state_plans import CHECK_INTERVAL_MS
 from broker.shares.state.interfaces import ShareKey
 from ottla.core.errors import ErrorCode
-from tests.support.group_cluster import index_of
+from tests.support.coordinators.group_cluster import index_of
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_group_cluster import GROUP, ShareGroupCluster, T, U, refusal
+from tests.support.shares.share_group_cluster import GROUP, ShareGroupCluster, T, U, refusal
 
 
 @in_loop

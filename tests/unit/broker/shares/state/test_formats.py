@@ -14,7 +14,7 @@ from broker.shares.state.interfaces import (
 )
 from broker.shares.state.operations import OPERATIONS_MAX, Kind, Operation
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from tests.support.share_states import MemoryShareStates
+from tests.support.shares.share_states import MemoryShareStates
 
 KEY = ShareKey("a:b", bytes(range(16)), 7)
 BATCH = StateBatch(11, 12, DeliveryState.ACKNOWLEDGED, 3)

@@ -16,9 +16,9 @@ from controller.state import (
 )
 from ottla.core.errors import ProtocolError
 from storage import time_slicing
-from tests.support.cluster_states import Cluster
+from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_brokers import ShareBroker, id_of, share_brokers, topic_records
+from tests.support.shares.share_brokers import ShareBroker, id_of, share_brokers, topic_records
 from tests.support.waiting import async_wait_until
 
 KEY = ShareKey("workers", id_of("jobs"), 0)

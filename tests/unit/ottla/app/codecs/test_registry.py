@@ -29,7 +29,7 @@ from ottla.app.codecs import (
 )
 from ottla.app.codecs.avro_schema import derive_schema
 from ottla.core.errors import ConfigError
-from tests.support.schema_registry import local_registry
+from tests.support.http.schema_registry import local_registry
 from tests.support.waiting import attempts
 
 

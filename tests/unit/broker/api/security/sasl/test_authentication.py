@@ -13,7 +13,7 @@ from broker.api.security.sasl.settings import SaslSettings
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
-from tests.support.sasl import credentials
+from tests.support.security.sasl import credentials
 
 ALICE = Proof("User:alice")
 

@@ -17,7 +17,7 @@ from broker.api.security.sasl.key_sets import parse_keys
 from broker.api.security.sasl.oauthbearer import BearerTokens, OAuthBearerExchange
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import TokenKeys
-from tests.support.identity_provider import (
+from tests.support.security.identity_provider import (
     AUDIENCE,
     ISSUER,
     IdentityProvider,

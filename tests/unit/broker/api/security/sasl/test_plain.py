@@ -11,7 +11,7 @@ from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck,
 from broker.api.security.sasl.plain import PlainExchange
 from broker.control.metadata_cache import MetadataCache
 from ottla.core.scram import ScramMechanism
-from tests.support.sasl import metadata
+from tests.support.security.sasl import metadata
 
 
 def check(

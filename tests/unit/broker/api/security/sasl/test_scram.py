@@ -16,7 +16,7 @@ from broker.api.security.sasl.scram import ScramExchange
 from broker.control.metadata_cache import MetadataCache
 from controller.state import ScramCredentialChanged
 from ottla.core.scram import ScramCredential, ScramMechanism
-from tests.support.sasl import converse, credential, credentials, metadata, scram_client
+from tests.support.security.sasl import converse, credential, credentials, metadata, scram_client
 
 SHA_256, SHA_512 = ScramMechanism
 

@@ -13,8 +13,8 @@ from broker.api.security.sasl.oauthbearer import BearerTokens, OAuthBearerExchan
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import EARLY_MS_MIN, TokenKeys
 from ottla.core.clock import ManualClock
-from tests.support.identity_provider import AUDIENCE, ISSUER, IdentityProvider, message
 from tests.support.in_loop import in_loop
+from tests.support.security.identity_provider import AUDIENCE, ISSUER, IdentityProvider, message
 
 ONE, TWO = IdentityProvider("one"), IdentityProvider("two")
 

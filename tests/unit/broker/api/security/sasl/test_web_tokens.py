@@ -14,7 +14,7 @@ from broker.api.security.sasl.oauthbearer import BearerTokens, OAuthBearerExchan
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.api.security.sasl.token_keys import TokenKeys
 from broker.api.security.sasl.web_tokens import check_signed
-from tests.support.identity_provider import message
+from tests.support.security.identity_provider import message
 
 pytestmark = pytest.mark.filterwarnings("error:EdDSA", "ignore:Key size", "ignore:The RSA key")
 

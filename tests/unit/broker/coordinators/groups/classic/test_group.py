@@ -12,7 +12,7 @@ from broker.coordinators.groups.classic.records import (
 )
 from broker.coordinators.groups.classic.states import VALID_PREVIOUS, GroupState
 from ottla.core.errors import ErrorCode, InvariantError, ProtocolError
-from tests.support.group_driver import join_request
+from tests.support.coordinators.group_driver import join_request
 
 
 def member(member_id: str, *protocols: str, instance_id: str | None = None) -> Member:

@@ -9,7 +9,7 @@ from broker.coordinators.groups.classic import join as module
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import JoinResult, LeavingMember
 from ottla.core.errors import ErrorCode
-from tests.support.group_driver import SETTINGS, GroupDriver
+from tests.support.coordinators.group_driver import SETTINGS, GroupDriver
 from tests.unit.broker.coordinators.groups.classic.member_metadata import subscription
 
 

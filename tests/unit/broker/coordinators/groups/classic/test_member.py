@@ -4,7 +4,7 @@ from typing import Any
 
 from broker.coordinators.groups.classic.member import NEW_MEMBER_JOIN_MS_MAX, Member
 from broker.coordinators.groups.classic.records import StoredMember, names_bytes
-from tests.support.group_driver import join_request
+from tests.support.coordinators.group_driver import join_request
 
 
 def member(**fields: Any) -> Member:

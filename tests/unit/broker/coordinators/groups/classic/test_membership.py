@@ -8,7 +8,7 @@ import pytest
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import LeavingMember, SyncResult
 from ottla.core.errors import ErrorCode
-from tests.support.group_driver import SETTINGS, GroupDriver
+from tests.support.coordinators.group_driver import SETTINGS, GroupDriver
 
 
 def joined_pair() -> tuple[GroupDriver, int]:

@@ -4,7 +4,7 @@ from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.requests import JoinResult, LeavingMember
 from broker.coordinators.groups.settings import GroupSettings
 from ottla.core.errors import ErrorCode
-from tests.support.group_driver import GroupDriver
+from tests.support.coordinators.group_driver import GroupDriver
 
 DELAYED = GroupSettings(initial_rebalance_delay_ms=3_000)
 

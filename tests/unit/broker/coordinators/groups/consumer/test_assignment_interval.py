@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from broker.coordinators.groups.modern.records import NOTHING, MemberState
-from tests.support.consumer_driver import TOPIC, ConsumerDriver, subscription
-from tests.support.group_driver import SETTINGS
+from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
+from tests.support.coordinators.group_driver import SETTINGS
 from tests.support.in_loop import in_loop
-from tests.support.share_group_cluster import ShareGroupCluster
+from tests.support.shares.share_group_cluster import ShareGroupCluster
 
 LARGE = 600
 

@@ -10,8 +10,8 @@ from broker.coordinators.groups.consumer.requests import ConsumerHeartbeatResult
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.records import TopicPartitions
 from ottla.core.errors import ErrorCode
-from tests.support.consumer_driver import TOPIC, ConsumerDriver
-from tests.support.group_driver import GROUP
+from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver
+from tests.support.coordinators.group_driver import GROUP
 
 NOTHING: TopicPartitions = frozenset()
 

@@ -15,8 +15,8 @@ from broker.coordinators.groups.requests import JoinResult, LeavingMember, SyncR
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.runtime.machine import Ticket
 from ottla.core.errors import ErrorCode
-from tests.support.consumer_driver import TOPIC, ConsumerDriver, subscription
-from tests.support.group_driver import offset
+from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
+from tests.support.coordinators.group_driver import offset
 
 PROTOCOLS = (("range", subscription()),)
 

@@ -6,7 +6,7 @@ import pytest
 
 from broker.coordinators.groups.streams.configuration import Configuration, Status, configure
 from broker.coordinators.groups.streams.topology import ManagedTopic, Subtopology, Topology
-from tests.support.streams_driver import TOPOLOGY, view_of
+from tests.support.coordinators.streams_driver import TOPOLOGY, view_of
 
 
 def missing(configuration: Configuration) -> dict[str, int]:

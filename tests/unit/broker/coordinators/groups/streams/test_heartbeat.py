@@ -8,7 +8,7 @@ from broker.coordinators.groups.streams.configuration import Status
 from broker.coordinators.groups.streams.group import StreamsGroupState
 from broker.coordinators.groups.streams.topology import STANDBY, Subtopology, Topology
 from ottla.core.errors import ErrorCode
-from tests.support.streams_driver import REBALANCE_TIMEOUT_MS, TOPOLOGY, StreamsDriver
+from tests.support.coordinators.streams_driver import REBALANCE_TIMEOUT_MS, TOPOLOGY, StreamsDriver
 
 
 def test_an_empty_group_waits_for_more_members_and_then_between_assignments() -> None:

@@ -8,8 +8,8 @@ from broker.coordinators.groups.requests import CommitRequest, FetchRequest, Lea
 from broker.coordinators.groups.streams import records
 from broker.coordinators.groups.streams.requests import StoreDescription
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from tests.support.group_driver import GROUP, offset
-from tests.support.streams_driver import StreamsDriver
+from tests.support.coordinators.group_driver import GROUP, offset
+from tests.support.coordinators.streams_driver import StreamsDriver
 
 
 @pytest.mark.parametrize("is_transactional", [False, True])

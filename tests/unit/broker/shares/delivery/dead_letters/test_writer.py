@@ -15,7 +15,7 @@ from ottla.record.batch import Record, iter_headers, iter_records
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from tests.support.in_loop import in_loop, turns
-from tests.support.share_brokers import ShareBroker, ShareBrokers, id_of, share_brokers
+from tests.support.shares.share_brokers import ShareBroker, ShareBrokers, id_of, share_brokers
 from tests.support.waiting import async_wait_until
 
 KEY = ShareKey("workers", id_of("jobs"), 1)

@@ -1,0 +1,160 @@
+"""The pages of records and dead letters in headless Chromium, with their script."""
+
+import json
+import re
+import shutil
+
+import confluent_kafka
+import pytest
+
+from ottla.client import Producer
+from ottla.testing import Cluster
+from tests.support.http import web
+from tests.support.http.chromium import FLAGS, check_usable
+from tests.support.http.console_records import dead_letters
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.needs("chromium")
+
+ORDERS = 200_000
+ORDER = (
+    '{"id": "order-%06d", "customer": {"name": "%s", "city": "Oslo"}, "paid": true, '
+    '"items": [{"sku": "A-7", "count": 2}, {"sku": "B-12", "count": 1}], "total": %d.50}'
+)
+RECORDS = "/console/topics/orders/records"
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(brokers=1) as cluster:
+        with web.client(cluster) as http:
+            web.ok(http.post("/v1/topics", json={"name": "orders", "partitions": 6}))
+        settings = {"queue.buffering.max.messages": ORDERS, "enable.idempotence": True}
+        producer = confluent_kafka.Producer({**cluster.client_config, **settings})
+        for number in range(ORDERS):
+            name = ("Alice", "Bob", "Carol")[number % 3]
+            producer.produce("orders", ORDER % (number, name, number % 90), f"c-{number % 997}")
+        assert producer.flush(120) == 0
+        yield cluster
+        web.check_no_errors(cluster)
+
+
+@pytest.fixture(scope="module")
+def expect():
+    from playwright.sync_api import expect
+
+    expect.set_options(timeout=30_000)
+    return expect
+
+
+@pytest.fixture(scope="module")
+def context(cluster):
+    from playwright.sync_api import sync_playwright
+
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(
+            executable_path=shutil.which("chromium"),
+            args=["--no-proxy-server", *(f"--disable-{flag}" for flag in FLAGS)],
+        )
+        yield browser.new_context(
+            base_url=f"http://{cluster.http_address(1)}",
+            viewport={"width": 1440, "height": 900},
+            permissions=["clipboard-read", "clipboard-write"],
+        )
+        browser.close()
+
+
+@pytest.fixture
+def page(context):
+    page, troubles = context.new_page(), []
+    page.on("dialog", lambda one: (troubles.append(one.message), one.dismiss()))
+    page.on("pageerror", lambda error: troubles.append(str(error)))
+    page.on("console", lambda one: "Security Policy" in one.text and troubles.append(one.text))
+    yield page
+    page.close()
+    assert troubles == []
+
+
+def test_one_click_finds_one_order_among_200_000(page, expect):
+    page.goto(RECORDS)
+    lines = page.locator(".record")
+    expect(lines.nth(14)).to_be_in_viewport(ratio=1)
+    page.get_by_role("link", name="Earlier records").click()
+    expect(lines).to_have_count(100)
+    page.get_by_label("Contains text").fill("ORDER-000017")
+    page.get_by_role("button", name="Show").click()
+    expect(page.locator("#progress")).to_contain_text(
+        "1 shown, 200,000 of 200,000 offsets searched; there are no more"
+    )
+    expect(page.locator(".value .string").first).to_have_text('"order-000017"')
+    check_usable(page)
+
+
+def test_a_search_continues_by_itself_until_it_is_stopped(page, expect):
+    """The first response is changed to one whose time ran out, whatever the machine's speed."""
+    cursor = ",".join(f"{index}:20000" for index in range(6))
+    onward = f"{RECORDS}?text=order-000017&before={cursor}"
+    held = []
+
+    def unfinished(route):
+        text = route.fetch(url=route.request.url + "-absent").text()
+        link = f'<p><a id="onward" href="{onward}">Earlier records</a></p></main>'
+        route.fulfill(content_type="text/html", body=text.replace("</main>", link))
+
+    page.route(re.compile(r"text=order-000017$"), unfinished)
+    page.route(re.compile("before="), lambda route: held.append(route), times=1)
+    with page.expect_request(re.compile("before=")):
+        page.goto(f"{RECORDS}?text=order-000017")
+    expect(page.get_by_role("progressbar")).to_be_visible()
+    page.get_by_role("button", name="Stop").click()
+    expect(page.locator(".record")).to_have_count(0)
+    wait_until(lambda: page.title() and held)  # a call lets Playwright run its handlers
+    page.get_by_role("button", name="Continue").click()
+    expect(page.locator(".value")).to_contain_text("order-000017")
+    expect(page.get_by_role("progressbar")).to_be_hidden()
+
+
+def test_json_folds_is_copied_whole_and_stays_text(page, expect, cluster):
+    topic = cluster.fresh_topic(partitions=1)
+    hostile = '"><img src=x onerror=alert(1)>{[\\'
+    value = {"id": 23958446825181076828, hostile: [hostile, None, {}], "list": [*range(300)]}
+    with Producer(cluster.bootstrap) as producer:
+        producer.send(topic, json.dumps(value).encode(), headers=[("h", b"1"), ("h", b"2")])
+    page.goto(f"/console/topics/{topic}/records")
+    page.locator("summary.line").click()
+    expect(page.locator(".value .digits").last).to_have_text("299")
+    assert page.locator(".value").text_content() == json.dumps(value, indent=2)
+    expect(page.locator(".header")).to_have_text(["h: 1", "h: 2"])
+    assert page.locator("main img").count() == 0
+    page.get_by_role("button", name="Fold").last.click()
+    expect(page.locator(".value .digits").last).to_be_hidden()
+    page.get_by_role("button", name="Copy value").click()
+    expect(page.get_by_role("button", name="Copied")).to_be_attached()
+    assert json.loads(page.evaluate("navigator.clipboard.readText()")) == value
+    page.emulate_media(color_scheme="dark")
+    check_usable(page)
+
+    page.get_by_role("link", name="Edit and send").click()
+    page.get_by_role("textbox", name="Value").fill('{"id": 2}')
+    page.get_by_role("button", name="Produce").click()
+    expect(page.locator(".value .digits")).to_have_text(["2"])
+    expect(page.locator(".header")).to_have_text(["h: 1", "h: 2"])
+
+
+def test_ticked_letters_are_retried_and_the_others_wait(page, expect, cluster):
+    topic = dead_letters(cluster, "no address", "the gateway timed out", "no address")
+    page.goto(f"/console/dead-letters/{topic}.dlt")
+    expect(page.get_by_role("button", name="Retry chosen")).to_be_disabled()
+    page.get_by_label("Choose all").check()
+    page.get_by_label("Choose the letter 0:0").uncheck()
+    page.get_by_role("button", name="Retry 2 chosen").click()
+    page.get_by_role("button", name="Show the plan").click()
+    page.wait_for_url(re.compile("allow="))
+    page.get_by_label("Include old letters").check()
+    expect(page.get_by_role("button", name="Send them again")).to_be_hidden()
+    page.get_by_label("Include old letters").uncheck()
+    page.get_by_role("button", name="Send them again").click()
+    expect(page.get_by_role("main")).to_contain_text("Records sent again: 2")
+    url = f"/console/dead-letters/{topic}.dlt"
+    wait_until(lambda: page.goto(url) and page.locator(".record").count() == 1)
+    expect(page.locator(".place")).to_contain_text("offset 0")

@@ -1,0 +1,224 @@
+"""Searches, exports, edited copies and retries in the console, without a browser."""
+
+import csv
+import html
+import io
+import json
+import re
+
+import pytest
+
+from broker.web.console.exporting import csv_rows
+from ottla.client import ClientOptions, Producer, TransactionalProducer
+from ottla.dead_letters import retry
+from ottla.record.json_format import parse_record
+from ottla.testing import Cluster
+from tests.support.cluster.shell import User
+from tests.support.http import web
+from tests.support.http.console_records import all_places, dead_letters, places
+from tests.support.http.shop import PAYMENT, avro, registered
+from tests.support.http.web import text_of, token_of
+from tests.support.waiting import wait_until
+
+LICENCE = {
+    "type": "record",
+    "name": "Licence",
+    "fields": [
+        {"name": "plan", "type": "string"},
+        {"name": "until", "type": {"type": "long", "logicalType": "timestamp-millis"}},
+    ],
+}
+ODD_HEADERS = (("h", b"1"), ("h", None), ("h", b""), ("a:b\n", b" \xff\0"), ("long", b"x" * 500))
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(brokers=1) as cluster:
+        with Producer(cluster.bootstrap) as producer:
+            for number, schema in enumerate(("string", PAYMENT, LICENCE), 1):
+                producer.send("_schemas", registered(number, f"s{number}", schema), partition=0)
+            producer.send("_schemas", registered(4, "s4", {}, schemaType="JSON"), partition=0)
+        yield cluster
+        web.check_no_errors(cluster)
+
+
+def filled(cluster, *records):
+    """The address of a new topic. A record is (value, key, headers)."""
+    topic = cluster.fresh_topic(partitions=2)
+    with Producer(cluster.bootstrap) as producer:
+        for value, key, headers in records:
+            producer.send(topic, value, key, headers=headers, partition=1)
+    return f"/console/topics/{topic}"
+
+
+def exported(http, url, **query):
+    records = map(parse_record, http.get(f"{url}/export", params=query).content.splitlines())
+    return [(one.value, one.key, one.headers) for one in records]
+
+
+def test_a_search_finds_what_the_page_shows(cluster, http):
+    payment = avro(PAYMENT, {"order": 100007, "method": "card"})
+    spring = [("kafka_dlt-original-offset", (4242).to_bytes(8))]
+    url = filled(
+        cluster,
+        (json.dumps({"customer": "Jürgen Müller"}).encode(), None, spring),
+        (b"\0\0\0\0\2" + payment, b"\0\0\0\0\1\x0aPAY-7", ()),
+        (b'\0\0\0\0\4{"invoice":77,"total":12.5}', None, ()),
+        (b"\0\0\0\0\3\x08gold\xfe" + b"\xff" * 8 + b"\x01", None, ()),
+    )
+    for offset, shown, query in (
+        (0, "Jürgen Müller", {"text": "Müller"}),
+        (0, "original-offset: 4242", {"text": "4242"}),
+        (1, "PAY-7", {"key": "PAY-7"}),
+        (1, '"order": 100007', {"text": "100007"}),
+        (2, '"total": 12.5', {"path": "$.invoice", "equals": "77"}),
+        (3, '"plan": "gold"', {"text": "gold"}),
+    ):
+        page = http.get(f"{url}/records", params=query)
+        assert places(page) == [(1, offset)]
+        assert shown in text_of(page)
+    (line,) = http.get(f"{url}/export?key=PAY-7").text.splitlines()
+    assert json.loads(json.loads(line)["value_decoded"]) == {"order": 100007, "method": "card"}
+
+
+def test_from_and_until_read_the_times_that_the_page_prints(cluster, http):
+    topic = cluster.fresh_topic(partitions=1)
+    with Producer(cluster.bootstrap) as producer:
+        for number in range(120):
+            producer.send(topic, b"", timestamp_ms=1_000_000_000_123 + number)
+    url = f"/console/topics/{topic}/records"
+    printed = re.search(r"offset 110 (\S+ \S+ UTC)", text_of(http.get(url)))[1]
+    assert all_places(http, f"{url}?from={printed}") == [(0, n) for n in range(110, 120)]
+    assert all_places(http, f"{url}?from=5&until={printed}") == [(0, n) for n in range(5, 110)]
+    assert all_places(http, f"{url}?until={printed}") == [(0, n) for n in reversed(range(110))]
+    assert http.get(f"{url}?from=10:30").status_code == 422
+    assert "From is read as" in text_of(http.get(f"{url}?from=-2h"))
+
+
+def test_a_page_reports_records_behind_an_open_transaction(cluster, http):
+    topic = cluster.fresh_topic(partitions=1)
+    with TransactionalProducer(cluster.bootstrap, transactional_id="slow") as slow:
+        slow.init_transactions()
+        slow.begin()
+        slow.send(topic, b"pending")
+        slow.flush()
+        with Producer(cluster.bootstrap) as producer:
+            producer.send(topic, b"paid", b"order-1")
+        page = http.get(f"/console/topics/{topic}/records?key=order-1")
+        assert "no more" not in text_of(page)
+        assert places(http.get(link_of(page, "Include them"))) == [(0, 1)]
+        slow.abort()
+
+
+def test_an_export_has_every_match_with_its_stored_bytes(cluster, http):
+    odd = [(None, b"", ODD_HEADERS), (b"\xff\x1b", None, ()), (b"", b"\0k", ())]
+    many = [(b"order %d" % number, None, ()) for number in range(2_100)]
+    url = filled(cluster, *odd, *many)
+    assert exported(http, url) == odd + many
+    assert exported(http, url, text="order 209") == [many[209], *many[2090:]]
+    assert exported(http, url, text="nothing") == []
+    later_page = http.get(link_of(http.get(f"{url}/records?text=order"), "Earlier records"))
+    table = http.get(link_of(later_page, "CSV")).content
+    assert table.startswith(b"\xef\xbb\xbftime,partition,offset,key,value,headers\r\n")
+    rows = csv.DictReader(io.StringIO(table.decode("utf-8-sig")))
+    assert [row["value"].encode() for row in rows] == [value for value, _, _ in many]
+
+
+@pytest.mark.parametrize(
+    ("text", "cell"),
+    [
+        ("=1+1", "'=1+1"),
+        (" @SUM(A1)", "' @SUM(A1)"),
+        ("\t-2+3", "\t'-2+3"),
+        ("a;+1\n=2", "a;'+1\n'=2"),
+        ('a;"=1', "a;'\"=1"),
+        ("\0=1\x1b", r"\x00=1\x1b"),
+        ("-12.5", "-12.5"),
+        ('{"a": -1, "é": "b,c"}', '{"a": -1, "é": "b,c"}'),
+    ],
+)
+def test_no_cell_of_an_export_is_a_formula(text, cell):
+    assert [*csv.reader(io.StringIO(csv_rows([[text]]).decode(), newline=""))] == [[cell]]
+
+
+def link_of(page, label):
+    return html.unescape(re.search(rf'href="([^"]*)"[^>]*>{label}', page.text)[1])
+
+
+def form_of(page):
+    """What a browser sends if the user changes nothing."""
+    form = dict(re.findall(r'<input[^>]* name="(\w+)" value="([^"]*)"', page.text))
+    form |= re.findall(r'(?s)<textarea name="(\w+)"[^>]*>\n?(.*?)</textarea>', page.text)
+    form |= re.findall(r'(?s)<select name="(\w+)">.*?value="(\w+)" selected', page.text)
+    return {name: html.unescape(text).replace("\n", "\r\n") for name, text in form.items()}
+
+
+def test_a_copy_keeps_the_bytes_that_are_not_edited(cluster, http):
+    originals = [
+        (b'\0\0\0\0\4{"a": 1.10}', b"\0\xff", ODD_HEADERS),
+        (b"\nline\r\nline\r", b"", ()),
+        (None, b" k ", ()),
+        (b"\xff" * 100_000, None, ()),
+    ]
+    url = filled(cluster, *originals)
+
+    def send(offset, **edits):
+        address = link_of(http.get(f"{url}/records/1/{offset}"), "Edit and send")
+        form = form_of(http.get(address))
+        form |= {name: form[name].replace(*edit) for name, edit in edits.items()}
+        response = http.post(address, data=form)
+        assert response.status_code == 303, text_of(response)
+
+    for offset in range(len(originals)):
+        send(offset)
+    send(0, value=("1.10", "2"), headers=("h: 1", "new: 2"))
+    edited = (b'\0\0\0\0\4{"a": 2}', b"\0\xff", (("new", b"2"), *ODD_HEADERS[1:]))
+    assert exported(http, url, partition=1) == [*originals, *originals, edited]
+
+
+def test_a_retry_sends_only_the_matching_or_chosen_letters_and_each_once(cluster, http, tmp_path):
+    topic = dead_letters(cluster, "address", "gateway", "address", "gateway", "address")
+    url = f"/console/dead-letters/{topic}.dlt"
+
+    def send(address):
+        form = {"action": "retry", "token": token_of(http.get(f"/console/topics/{topic}/produce"))}
+        assert http.post(address, data=form).status_code == 200
+
+    def wait_for(waiting):
+        wait_until(lambda: places(http.get(url)) == [(0, n) for n in reversed(waiting)])
+
+    for _ in range(2):
+        send(link_of(http.get(f"{url}?text=gateway"), "Retry matching"))
+    wait_for([0, 2, 4])
+    assert http.get(f"{url}/retry?letters=").status_code == 422
+    send(f"{url}/retry?letters=0:3&0:4=on")
+    wait_for([0, 2])
+    assert f"{topic}.dlt 2 " in text_of(http.get("/console/dead-letters"))
+    shown = User(tmp_path).well("dlt", "show", f"{topic}.dlt", "--bootstrap", cluster.bootstrap)
+    assert shown.output.count("address") == 2
+    assert "gateway" not in shown.output
+    send(link_of(http.get(url), "Retry all"))
+    wait_for([])
+
+    def sent():
+        return [int(value) for value, _, _ in exported(http, f"/console/topics/{topic}")]
+
+    wait_until(lambda: len(sent()) >= 5)
+    assert sent() == [1, 3, 4, 0, 2]
+    commits = http.get(f"/console/topics/__consumer_offsets/records?text=ottla-dlt.{topic}")
+    assert f'"topic": "{topic}.dlt"' in text_of(commits)
+
+
+def test_an_edited_letter_goes_to_its_topic_without_the_headers_of_the_failure(cluster, http):
+    topic = dead_letters(cluster, "address")
+    address = link_of(http.get(f"/console/dead-letters/{topic}.dlt"), "Edit and send")
+    http.post(address, data={**form_of(http.get(address)), "value": "mended"})
+    assert exported(http, f"/console/topics/{topic}") == [(b"mended", None, ())]
+
+
+def test_a_retry_stops_before_a_letter_that_it_could_not_remember(cluster, monkeypatch):
+    topic = dead_letters(cluster, *"abcd")
+    monkeypatch.setattr(retry, "METADATA_CHARACTERS_MAX", len("ottla-retried:1+1"))
+    report, selection = retry.Report(), retry.Selection(f"{topic}.dlt", offsets={0: [1, 3]})
+    retry.retry(cluster.bootstrap, ClientOptions(), selection, report, execute=False)
+    assert (report.sent.total(), [one.offset for one in report.problems]) == (1, [3])

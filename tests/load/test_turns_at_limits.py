@@ -1,0 +1,15 @@
+"""No request at the limits holds the event loop for long. `pytest -s` prints the figures."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.turns.checking import check
+from tests.support.turns.measuring import CASES, Case, Meter
+
+TURN_MS_MAX = 100
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.__name__)
+def test_a_request_at_the_limits_makes_no_long_turn(case: Case) -> None:
+    check(case, Meter(is_full=True), TURN_MS_MAX)

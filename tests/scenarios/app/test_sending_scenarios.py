@@ -1,0 +1,49 @@
+"""Sends that take long to test: to a paused node, after forks, and under gevent."""
+
+import asyncio
+import sys
+
+import pytest
+
+from ottla.app import App
+from ottla.app.engine.batch_producer import BatchProducer
+from ottla.app.transactions import CommitUnknown
+from ottla.testing import Cluster
+from tests.support.app.app_sending import SLOW_SURROUNDINGS, check_surroundings, values
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(1) as cluster:
+        yield cluster
+
+
+def test_a_commit_without_a_response_is_unknown_and_the_next_one_works(cluster, monkeypatch):
+    app, commit = App("frozen", bootstrap=cluster.bootstrap), BatchProducer.commit_records
+
+    def freeze_and_commit(producer):
+        cluster.pause(cluster.node_ids[0])
+        producer._abandoned.ends_at = 0
+        commit(producer)
+
+    def send_two(value):
+        with app.transaction():
+            app.send_sync("frozen", value, key=1)
+            app.send_sync("frozen", value, key=1)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(BatchProducer, "commit_records", freeze_and_commit)
+        try:
+            with pytest.raises(CommitUnknown):
+                send_two("unknown")
+        finally:
+            cluster.resume(cluster.node_ids[0])
+    send_two("next")
+    asyncio.run(app.stop())
+    assert values(cluster, "frozen", 2) in (["next"] * 2, ["unknown"] * 2 + ["next"] * 2)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="forking threads is safe only on Linux")
+@pytest.mark.parametrize("name", SLOW_SURROUNDINGS)
+def test_sends_work_or_are_refused_in_unusual_processes(cluster, name):
+    check_surroundings(cluster, name)

@@ -1,0 +1,154 @@
+"""Sends large changes of metadata to a broker, and bounds the CPU time of each turn."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import gc
+import time
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+
+from broker.api.security.authorizer import AclAuthorizer
+from broker.control.metadata_cache import MetadataCache
+from broker.control.session import MetadataReceiver
+from controller.image import MetadataImage
+from controller.sessions import BrokerSession
+from controller.staging import run_steps
+from controller.state import (
+    AclAdded,
+    AclRemoved,
+    ConfigsChanged,
+    PartitionMetadata,
+    Record,
+    TopicCreated,
+    TopicRemoved,
+    partition_records,
+)
+from controller.state_machine import Applied, Restored
+from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from tests.support.broker.replica_manager import Node, lead, running
+from tests.support.waiting import async_wait_until
+from tests.unit.broker.replication.replication_support import TOPIC_ID
+
+TURN_MS_MAX = 30
+"""Three times the aim. Without steps, the smaller size needs 150 ms."""
+CREATED = TopicCreated("topic", TOPIC_ID, False)
+
+
+@contextmanager
+def heap_of_a_node() -> Iterator[None]:
+    """A node freezes what it has imported, and has no free memory of earlier tests. Returning that
+    to the system can take 40 ms."""
+    getattr(ctypes.CDLL(None), "malloc_trim", int)(0)
+    gc.freeze()
+    try:
+        yield
+    finally:
+        gc.unfreeze()
+
+
+def partitions(count: int, leader_id: int) -> list[Record]:
+    values = (
+        PartitionMetadata(TOPIC_ID, index, (1, 2), (1, 2), leader_id, leader_id, leader_id)
+        for index in range(count)
+    )
+    return [*partition_records(TOPIC_ID, values)]
+
+
+def acl(name: str, permission: AclPermission = AclPermission.ALLOW) -> Acl:
+    kind = (ResourceType.TOPIC, PatternType.LITERAL)
+    return Acl(*kind, name, "User:a", "*", Operation.READ, permission)
+
+
+async def longest_turn_ms(
+    work: Coroutine[None, None, object], each_turn: Callable[[], object] = lambda: None
+) -> float:
+    task = asyncio.create_task(work)
+    longest = 0.0
+    while not task.done():
+        began = time.thread_time()
+        await asyncio.sleep(0)
+        longest = max(longest, time.thread_time() - began)
+        each_turn()
+    await task
+    return 1000 * longest
+
+
+class Path:
+    """The image of a controller, a session, and the cache of a broker."""
+
+    def __init__(self) -> None:
+        self.image = MetadataImage()
+        self.cache = MetadataCache()
+        self.session = BrokerSession(1, 1, 0)
+
+    async def commit(self, records: list[Record]) -> None:
+        """Empties `records`, as the quorum's thread keeps no reference either."""
+        index = self.image.offset + 1
+        self.image.receive((Applied if index > 1 else Restored)(index, tuple(records)))
+        records.clear()
+        await self.image.wait_index(index)
+        await self.send()
+
+    async def send(self) -> None:
+        receiver = MetadataReceiver(self.cache)
+        for message in self.session.next_messages(self.image, 1):
+            await asyncio.sleep(0)
+            await run_steps(receiver.receive(message))
+            await asyncio.sleep(0)
+
+
+async def check_partition_changes(count: int) -> None:
+    path = Path()
+    seen = set()
+
+    def look() -> None:
+        for state in (path.image.state, path.cache.state):
+            first, last = state.partition(TOPIC_ID, 0), state.partition(TOPIC_ID, count - 1)
+            seen.add((first and first.leader_id, last and last.leader_id))
+
+    for records in ([CREATED, *partitions(count, 1)], partitions(count, 2)):
+        assert await longest_turn_ms(path.commit(records), look) < TURN_MS_MAX
+        assert path.cache.state == path.image.state
+    assert await longest_turn_ms(path.commit([TopicRemoved(TOPIC_ID)]), look) < TURN_MS_MAX
+    assert seen == {(None, None), (1, 1), (2, 2)}
+
+
+async def check_acl_changes(count: int) -> None:
+    path = Path()
+    rules = AclAuthorizer(path.cache)._rules
+    for change, is_allowed in ((AclAdded, True), (AclRemoved, False)):
+        records: list[Record] = [change(acl(str(number))) for number in range(count)]
+        assert await longest_turn_ms(path.commit(records)) < TURN_MS_MAX
+        decision = rules.decide("User:a", "::1", Operation.READ, ResourceType.TOPIC, str(count - 1))
+        assert decision.is_allowed == is_allowed
+
+
+async def tell(node: Node, *records: Record) -> None:
+    await run_steps(node.metadata.apply_in_steps(records, node.metadata.offset + 1, 1))
+
+
+async def check_replica_changes(count: int) -> None:
+    async with running() as node:
+        await lead(node, count)
+
+        async def change(is_done: Callable[[], bool], *records: Record) -> None:
+            await tell(node, *records)
+            await async_wait_until(
+                lambda: not node.manager._assigned._is_behind.is_set(), pause_seconds=0
+            )
+            assert is_done()
+
+        last = node.manager.partition("topic", count - 1)
+        settings = ConfigsChanged(
+            "broker", "", {"min.insync.replicas": "2", "log.retention.ms": "9"}
+        )
+        own = ConfigsChanged("topic", "topic", {"segment.ms": "9"})
+        assert len([*node.metadata.apply_in_steps([own], 9, 1)]) > count // 1_000
+        for work in (
+            change(lambda: last.machine.min_insync_replicas == 2, settings),
+            change(lambda: not last.is_leader, *partitions(count, 2)),
+            change(lambda: not node.manager.partitions, TopicRemoved(TOPIC_ID)),
+        ):
+            assert await longest_turn_ms(work) < TURN_MS_MAX

@@ -1,0 +1,123 @@
+"""What an operator does and sees on a test cluster: disks, commands, problems."""
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import time
+import urllib.request
+
+from ottla.client import Admin, Consumer, Producer
+from ottla.client.model import OffsetSpec
+from ottla.local.ports import free_ports
+from ottla.local.readiness import problems_at
+from tests.support.cluster.shell import BIN
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
+
+RECOVERIES = (ROOT / "docs" / "recovery.md").read_text("utf-8")
+
+
+def ottla(cluster, command):
+    """Run a command of the command line against the cluster."""
+    return subprocess.run(
+        [BIN / "ottla", *shlex.split(command)[1:]],
+        env={**os.environ, "OTTLA_BOOTSTRAP": cluster.bootstrap},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
+
+
+def documented(cluster, command, **placeholders):
+    """Run a command that docs/recovery.md prints, and return its output."""
+    assert command in RECOVERIES
+    for name, value in placeholders.items():
+        command = command.replace(name, shlex.quote(str(value)))
+    done = ottla(cluster, command)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def reported(cluster, node_id, kind, *options):
+    """Wait until the node reports a problem everywhere, and return the finding of the doctor."""
+    address = cluster.http_address(node_id)
+
+    def find():
+        return next((one for one in problems_at(address, "") or () if one.kind == kind), None)
+
+    wait_until(find)
+    wait_until(lambda: f"{kind}: " in cluster.log(node_id))
+    with urllib.request.urlopen(f"http://{address}/metrics", timeout=30) as page:
+        assert f'ottla_node_problem{{kind="{kind}"}} 1' in page.read().decode()
+    done = ottla(cluster, " ".join(["ottla doctor --json", *options]))
+    assert done.returncode == 1
+    remedy = find().remedy
+    found = [one for one in json.loads(done.stdout)["findings"] if one["remedy"] == remedy]
+    assert found, done.stdout
+    return "\n".join(f"{one['problem']}; {remedy}" for one in found)
+
+
+def write(cluster, topic, values):
+    with Producer(cluster.bootstrap) as producer:
+        for value in values:
+            producer.send(topic, b"%d" % value, partition=0)
+
+
+def read(cluster, topic):
+    """The (offset, value) of all records of partition 0."""
+    with Admin(cluster.bootstrap) as admin:
+        end = admin.list_offsets({(topic, 0): OffsetSpec.LATEST})[topic, 0].offset
+    found = []
+    with Consumer(cluster.bootstrap) as consumer:
+        consumer.assign({(topic, 0): 0})
+
+        def read_more():
+            found.extend((one.offset, int(one.value)) for one in consumer.poll(0.2))
+            return len(found) >= end
+
+        wait_until(read_more)
+    return found
+
+
+def log_directory(cluster, node_id):
+    return cluster.directory / f"node-{node_id}" / "log"
+
+
+def unmount(cluster, node_id):
+    folder = log_directory(cluster, node_id)
+    shutil.rmtree(folder.with_name("volume"), ignore_errors=True)  # one that never came back
+    folder.rename(folder.with_name("volume"))
+    folder.mkdir()
+
+
+def mount(cluster, node_id):
+    """What was written to the mount point meanwhile is hidden."""
+    folder = log_directory(cluster, node_id)
+    folder.rename(folder.with_name(f"hidden-{time.monotonic_ns()}"))
+    folder.with_name("volume").rename(folder)
+
+
+def second_process(cluster, node_id, folder, *options, **settings):
+    """A node with the settings file of `node_id`, but for its ports, its folders and `settings`."""
+    client, internal, http = (f"127.0.0.1:{port}" for port in free_ports(3))
+    changed = {
+        "process_roles": "broker",
+        "log_dirs": folder / "log",
+        "metadata_log_dir": folder / "metadata",
+        "log_file": folder / "server.log",
+        "listeners": f"PLAINTEXT://{client}",
+        "internal_listener": internal,
+        "http_listener": http,
+        **settings,
+    }
+    folder.mkdir(exist_ok=True)
+    file = cluster.directory / f"node-{node_id}" / "node.toml"
+    return subprocess.Popen(
+        [BIN / "ottla-server", "--config", file, "--exit-with-parent", *options],
+        env=os.environ | {f"OTTLA_{name.upper()}": str(value) for name, value in changed.items()},
+        stdin=subprocess.PIPE,
+    )

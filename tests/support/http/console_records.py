@@ -1,0 +1,34 @@
+"""Reads the console's lists of records, and writes dead letters for them."""
+
+import html
+import re
+
+from ottla.client import Admin, Producer
+from ottla.dead_letters.headers import dead_letter_headers
+from tests.support.http.web import text_of
+
+
+def places(page):
+    assert page.status_code == 200, text_of(page)
+    return [(int(p), int(o)) for p, o in re.findall(r"Partition (\d+), offset (\d+)", page.text)]
+
+
+def all_places(http, url):
+    found = []
+    while url:
+        page = http.get(url)
+        found += places(page)
+        onward = re.search(r'href="([^"]*)" rel="next"', page.text)
+        url = onward and html.unescape(onward[1])
+    return found
+
+
+def dead_letters(cluster, *causes):
+    topic = cluster.fresh_topic(partitions=1)
+    with Admin(cluster.bootstrap) as admin, Producer(cluster.bootstrap) as producer:
+        admin.create_topic(f"{topic}.dlt", 1)
+        for offset, cause in enumerate(causes):
+            origin = {"topic": topic, "partition": 0, "offset": offset, "timestamp_ms": None}
+            headers = dead_letter_headers([], ValueError(cause), group="billing", **origin)
+            producer.send(f"{topic}.dlt", b"%d" % offset, headers=headers)
+    return topic

@@ -1,0 +1,32 @@
+"""Rights, logins and `ottla user` commands on a secure cluster."""
+
+import os
+import subprocess
+from dataclasses import replace
+
+from ottla.client import Admin
+from ottla.core.acls import Acl, AclPermission, PatternType, ResourceType
+from tests.support.cluster.shell import OTTLA
+
+
+def admin_of(cluster, user, password, **more):
+    security = replace(cluster.security, user=user, password=password, **more)
+    return Admin(cluster.bootstrap, security=security)
+
+
+def ottla(cluster, *words, user="admin", password_file=None):
+    password_file = password_file or cluster.directory / "clients" / "admin.password"
+    login = ("--user", user, "--password-file", password_file)
+    return subprocess.run(
+        [OTTLA, *login, "--tls-ca", cluster.directory / "certs" / "ca.pem", "user", *words],
+        env={**os.environ, "OTTLA_BOOTSTRAP": cluster.bootstrap},
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+
+
+def allow(user, operation, name, host="*", resource=ResourceType.TOPIC):
+    principal = f"User:{user}"
+    return Acl(resource, PatternType.LITERAL, name, principal, host, operation, AclPermission.ALLOW)
