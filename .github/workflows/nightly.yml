@@ -1,0 +1,46 @@
+name: Nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the upgrades install releases from the history
+      - uses: ./.github/actions/ci
+        with:
+          stages: all
+
+  campaign:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        campaign:
+          - chaos MINUTES=20
+          - chaos MINUTES=10 SECURE=1
+          - chaos MINUTES=10 APP=listener
+          - damage
+          - exactly-once
+          - property-long
+          - reassign
+          - simulate
+          - simulate-planted
+          - simulate-quorum
+          - streams
+          - upgrade
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/ci
+        with:
+          stages: install
+      - run: sudo env "PATH=$PATH" CI=true make campaign WHAT=${{ matrix.campaign }}
