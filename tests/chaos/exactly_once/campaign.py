@@ -29,11 +29,12 @@ from ottla.testing import Cluster
 from tests.chaos.exactly_once.application import GROUP, INPUT, OUTPUT
 from tests.chaos.exactly_once.checker import Verdict, judge
 from tests.chaos.secure import Security, secure_cluster
-from tests.support.waiting import WaitTimeoutError, attempts
+from tests.support.waiting import WaitTimeoutError, attempts, wait_until
 
 HERE = Path(__file__).parent
 INSTANCES = 2
 PARTITIONS = 3
+RECORDS_MIN = 500
 RECORDS_PER_SECOND = 150
 SETTLE_SECONDS_MAX = 120.0
 TRANSACTION_SECONDS = 10.0
@@ -288,6 +289,7 @@ def _run(
         judged.start()
         _break(cluster, applications, source, seconds, events)
         cluster.start_all()
+        wait_until(lambda: len(feed.acknowledged) > RECORDS_MIN, "enough input")
         feed.stopping.set()
         feed.join()
         # After a timeout, the checker reports what is missing.

@@ -3,9 +3,9 @@ killed meanwhile, and nothing that was acknowledged is lost."""
 
 from __future__ import annotations
 
+import asyncio
 import json
 import subprocess
-import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,8 +17,8 @@ import pytest
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from tests.chaos.moves.counted import RECEIVED, Counted
+from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.cluster.shell import OTTLA
-from tests.support.waiting import attempts
 
 SECONDS_MAX = 120.0
 PARTITIONS = 6
@@ -51,60 +51,6 @@ def seen(cluster: Cluster, *arguments: str) -> Any:
     return json.loads(said(cluster, *arguments, "--json"))
 
 
-class Load(threading.Thread):
-    """Sends 1 MB per second until it is stopped, and remembers what was acknowledged."""
-
-    def __init__(self, cluster: Cluster, topic: str) -> None:
-        super().__init__(daemon=True)
-        self.acknowledged: set[int] = set()
-        self.failures: list[str] = []
-        self._topic = topic
-        self._stopping = threading.Event()
-        self._producer = ck.Producer(
-            {"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "acks": "all"}
-        )
-        self.start()
-
-    def run(self) -> None:
-        number = 0
-        while not self._stopping.wait(0.05):
-            for _ in range(5):
-                self._producer.produce(
-                    self._topic, VALUE, key=str(number), on_delivery=self._delivered
-                )
-                number += 1
-            self._producer.poll(0)
-        self._producer.flush(SECONDS_MAX)
-
-    def _delivered(self, error: ck.KafkaError | None, message: ck.Message) -> None:
-        if error is None:
-            self.acknowledged.add(int(message.key() or b""))
-        else:
-            self.failures.append(str(error))
-
-    def stop(self) -> None:
-        self._stopping.set()
-        self.join(SECONDS_MAX)
-        assert not self.is_alive()
-
-
-def read_keys(cluster: Cluster, topic: str, wanted: int) -> list[int]:
-    consumer = ck.Consumer(
-        {"bootstrap.servers": cluster.bootstrap, "group.id": "all", "enable.auto.commit": False}
-    )
-    consumer.assign([ck.TopicPartition(topic, index, 0) for index in range(PARTITIONS)])
-    keys: list[int] = []
-    idle = 0
-    for _ in attempts(f"{wanted} records", pause_seconds=0):
-        messages = consumer.consume(1_000, 0.2)
-        keys += [int(m.key() or b"") for m in messages if m.error() is None]
-        idle = 0 if messages else idle + 1
-        if len(keys) >= wanted and idle >= 5:  # the idle polls would find duplicates
-            break
-    consumer.close()
-    return keys
-
-
 def placed(cluster: Cluster, topic: str) -> set[int]:
     with Admin(cluster.bootstrap) as admin:
         return {b for p in admin.describe_topic(topic).partitions for b in p.replicas}
@@ -116,7 +62,10 @@ def test_a_loaded_topic_moves_and_comes_back(cluster: Cluster, tmp_path: Path) -
         admin.create_topic("loaded", partitions=PARTITIONS, replication_factor=3)
     (tmp_path / "empty.json").write_text(start)
     assert "0 partitions" in said(cluster, "reassign", "apply", str(tmp_path / "empty.json"))
-    load = Load(cluster, "loaded")
+    load = SteadyProducer(
+        cluster.bootstrap, "loaded", keys=64, per_second=100, value_bytes=len(VALUE)
+    )
+    load.start()
     for brokers in ({1, 2, 3}, {2, 3, 4}, {1, 2, 3}):
         plan = tmp_path / "plan.json"
         names = ",".join(map(str, sorted(brokers)))
@@ -145,12 +94,10 @@ def test_a_loaded_topic_moves_and_comes_back(cluster: Cluster, tmp_path: Path) -
         assert placed(cluster, "loaded") == brokers
         again = seen(cluster, "reassign", "plan", "--topic", "loaded", "--brokers", names)
         assert again == [] or again.get("partitions") == [], again
-    load.stop()
-    assert not load.failures
+    ledger = load.finish()
+    assert not ledger.failed
     assert "No partition is being reassigned" in said(cluster, "reassign", "status")
-    keys = read_keys(cluster, "loaded", len(load.acknowledged))
-    assert set(keys) >= load.acknowledged
-    assert len(keys) == len(set(keys))
+    account(ledger, asyncio.run(read_all(cluster.bootstrap, "loaded")))
 
 
 def test_a_broker_is_emptied_and_filled_with_a_command_each(cluster: Cluster) -> None:

@@ -34,13 +34,21 @@ class SteadyProducer(Producer):
         keys: int = KEYS,
         per_second: int = 2_000,
         first_key: int = 0,
+        value_bytes: int = 0,
         batch_bytes: int = 1_000_000,
         settings: Mapping[str, str | int | bool] | None = None,
     ) -> None:
         self.ledger = Ledger(topic, partitions=0, once=True)  # only readers need the partitions
         own = {"bootstrap.servers": bootstrap, **PATIENT_PRODUCER, "batch.size": batch_bytes}
         own.update(settings or {})
-        super().__init__(own, self.ledger, per_second=per_second, first_key=first_key, keys=keys)
+        super().__init__(
+            own,
+            self.ledger,
+            per_second=per_second,
+            first_key=first_key,
+            keys=keys,
+            value_bytes=value_bytes,
+        )
 
     def wait_acknowledged_after(self, moment: float, seconds_max: float = SECONDS_MAX) -> float:
         """Wait for an acknowledgement at or after `moment`, and return how much later it came."""
