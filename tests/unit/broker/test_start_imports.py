@@ -23,7 +23,7 @@ def loaded() -> list[str]:
     "library",
     [
         "cryptography",
-        "jwt",
+        "joserfc",
         "prometheus_client",
         "scramp",
         "starlette",
