@@ -207,7 +207,7 @@ def test_django_and_sqlalchemy_survive_dropped_connections_and_send_what_commits
     def check(library, database):
         topics = [cluster.fresh_topic(partitions=1) for _ in range(3)]
         return subprocess.run(
-            [sys.executable, "-m", f"tests.support.{library}_checks", str(tmp_path), *topics],
+            [sys.executable, "-m", f"tests.support.app.{library}_checks", str(tmp_path), *topics],
             cwd=ROOT,
             env={**os.environ, **database.environment, "OTTLA_BOOTSTRAP": cluster.bootstrap},
             capture_output=True,

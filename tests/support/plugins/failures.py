@@ -10,6 +10,7 @@ import contextlib
 import re
 import shutil
 from collections.abc import Iterator
+from functools import wraps
 from pathlib import Path
 from unittest.mock import patch
 
@@ -36,6 +37,7 @@ def _watch_clusters() -> Iterator[None]:
         _open_clusters.add(folder := find_folder(cluster))
         return folder
 
+    @wraps(close)
     def keep_logs(cluster: Cluster) -> None:
         if cluster._temporary or cluster._directory:
             _open_clusters.discard(folder := find_folder(cluster))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterator
+from functools import wraps
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -74,6 +75,7 @@ def _test_settings(request: pytest.FixtureRequest) -> Iterator[None]:
 
     create = Cluster.__init__
 
+    @wraps(create)
     def create_with_defaults(*arguments: Any, settings: Any = None, **options: Any) -> None:
         create(*arguments, settings={**defaults, **(settings or {})}, **options)
 
