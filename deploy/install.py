@@ -110,7 +110,15 @@ def _install_with_uv(arguments: Sequence[str], environment: Mapping[str, str]) -
     found = shutil.which(own) or shutil.which("uv")
     if not found and subprocess.call([*_PIP_INSTALL, "--only-binary", "uv", "uv"]) != 0:
         return False
-    command = [found or own, "pip", *_INSTALL, "--no-config", "--python", sys.executable]
+    command = [
+        found or own,
+        "pip",
+        *_INSTALL,
+        "--no-config",
+        "--no-sources",
+        "--python",
+        sys.executable,
+    ]
     return subprocess.call([*command, *arguments], env=environment) == 0
 
 
