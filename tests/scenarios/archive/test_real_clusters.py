@@ -51,6 +51,7 @@ def test_a_node_without_an_archive_imports_nothing_of_it(monkeypatch):
     python, *arguments = processes.server_command()
     monkeypatch.setattr(processes, "server_command", lambda: [python, "-Ximporttime", *arguments])
     monkeypatch.setattr(LocalCluster, "start_all", start_unforked)
+    monkeypatch.setattr("ottla.local.cluster.start_node", processes.start_node)
     with Cluster(1) as cluster:
         topic = cluster.fresh_topic(partitions=1)
         send(cluster, topic, [(None, b"value")])
