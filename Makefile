@@ -12,12 +12,15 @@ IS_SUPPORTED := -c 'import ensurepip, sys; sys.exit("%d.%d" % sys.version_info[:
 PYTHON ?= $(shell for python in $(BIN)/python $(addprefix python,$(CHOICES)); do \
   $$python $(IS_SUPPORTED) 2>/dev/null && echo $$python && break; done)
 version_of = $$($(1) -V 2>/dev/null | cut -d . -f 1,2)
-READY := $(VENV)/.ready
+# An environment contains its own path, so a clone that is moved or copied needs a new one.
+READY := $(VENV)/.ready-$(firstword $(shell pwd -P | cksum))
 # With a name appended: that dependency group of pyproject.toml is installed.
 GROUP := $(VENV)/.group-
 INSTALL := $(BIN)/python -I deploy/install.py
-KAFKA_JARS := $(CURDIR)/.kafka-jars
-OBJECT_STORES := $(CURDIR)/.object-stores
+# Paths are relative: make and the shell would split the path of a clone such as "ottla copy".
+KAFKA_JARS := .kafka-jars
+WITH_KAFKA = OTTLA_KAFKA_JARS="$(abspath $(KAFKA_JARS))"
+OBJECT_STORES := .object-stores
 S3_SERVER := $(OBJECT_STORES)/seaweedfs/.ready
 AZURE_SERVER := $(OBJECT_STORES)/azurite/.ready
 SPRING := clients/spring-boot
@@ -35,7 +38,7 @@ help:
 
 $(READY): pyproject.toml clients/pyproject.toml constraints.txt
 	@$(or $(PYTHON),false) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Ottla needs Python $(lastword $(VERSIONS)) to $(firstword $(VERSIONS)), with venv; install one, or name one with 'make PYTHON=/path/to/python …'"; exit 1; }
-	@test -x $(BIN)/pip -a "$(call version_of,$(PYTHON))" = "$(call version_of,$(BIN)/python)" || \
+	@grep -qsF "$(abspath $(BIN))/" $(BIN)/pip && test "$(call version_of,$(PYTHON))" = "$(call version_of,$(BIN)/python)" || \
 	  { echo "$(PYTHON) -m venv --clear --without-pip $(VENV)"; $(PYTHON) -m venv --clear --without-pip $(VENV); }
 	$(INSTALL) -e './clients[app]' -e .
 	@touch $@
@@ -164,7 +167,7 @@ bench-storage: $(GROUP)test #b# Measure recovery after a crash, and 2,000 partit
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench_storage
 
 bench-archive: $(GROUP)test $(if $(filter folder,$(STORE)),,$(S3_SERVER) $(AZURE_SERVER)) #b# Measure backup, tiered reads and restores; ONLY=cost,latency,sustained,limit,read,restore,requests STORE=folder SHORT=1; needs micromamba and npm
-	@OTTLA_OBJECT_STORES=$(OBJECT_STORES) PYTHONPATH=. $(BIN)/python -m tests.benchmark.archive $(if $(ONLY),--only $(ONLY)) $(if $(STORE),--store $(STORE)) $(if $(SHORT),--short)
+	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.archive $(if $(ONLY),--only $(ONLY)) $(if $(STORE),--store $(STORE)) $(if $(SHORT),--short)
 
 bench-partitions: $(GROUP)test #b# Measure three brokers with many partitions; PARTITIONS=n
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.many_partitions --partitions $(or $(PARTITIONS),10000)
@@ -173,10 +176,10 @@ bench-scale: $(GROUP)test $(GROUP)benchmark #b# Measure throughput with 1 to 9 b
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.scale
 
 bench-silence: $(GROUP)test $(KAFKA_JARS)/.ready #b# Measure how long a silent node stops writes; TRIES=n ONLY=faults CLIENTS=a,b; as root, needs java and mvn
-	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.benchmark.silence $(if $(TRIES),--tries $(TRIES)) $(if $(ONLY),--only '$(ONLY)') $(if $(CLIENTS),--clients $(CLIENTS))
+	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.benchmark.silence $(if $(TRIES),--tries $(TRIES)) $(if $(ONLY),--only '$(ONLY)') $(if $(CLIENTS),--clients $(CLIENTS))
 
 bench-compare: $(GROUP)test $(GROUP)benchmark $(KAFKA_JARS)/.ready #b# Ottla and Apache Kafka side by side; ONLY=a,b ROUNDS=n MINUTES=n AIMS=1 SHORT=1 RENDER=1 WARM_UP=seconds PEER=command; needs java, mvn and cc
-	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.benchmark.compare $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SHORT),--short) $(if $(AIMS),--aims) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RENDER),--render) $(if $(SUSTAINED_MINUTES),--sustained-minutes $(SUSTAINED_MINUTES)) $(if $(SUSTAINED_MB),--sustained-mb $(SUSTAINED_MB)) $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(SYSTEMS),--systems $(SYSTEMS))
+	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.benchmark.compare $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SHORT),--short) $(if $(AIMS),--aims) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RENDER),--render) $(if $(SUSTAINED_MINUTES),--sustained-minutes $(SUSTAINED_MINUTES)) $(if $(SUSTAINED_MB),--sustained-mb $(SUSTAINED_MB)) $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(SYSTEMS),--systems $(SYSTEMS))
 
 bench-neighbours: $(GROUP)test #b# What a busy client costs a quiet one; BOOTSTRAP=host:port of any cluster, ONLY=a,b SECONDS=n
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.compare.neighbours $(if $(BOOTSTRAP),--bootstrap $(BOOTSTRAP)) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS))
@@ -200,10 +203,10 @@ damage: $(GROUP)test #c# Damage the files of one node, cut its power or move its
 	@PYTHONPATH=. $(BIN)/python -m tests.chaos.damage
 
 exactly-once: $(GROUP)test $(if $(filter java,$(CLIENT)),$(KAFKA_JARS)/.ready) #c# Consume-transform-produce under kills; SECONDS=n SEED=s SECURE=1 CLIENT=confluent|java
-	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.chaos.exactly_once --client $(or $(CLIENT),confluent) --seconds $(or $(SECONDS),60) $(if $(SEED),--seed $(SEED)) $(if $(SECURE),--secure)
+	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.chaos.exactly_once --client $(or $(CLIENT),confluent) --seconds $(or $(SECONDS),60) $(if $(SEED),--seed $(SEED)) $(if $(SECURE),--secure)
 
 streams: $(GROUP)test $(KAFKA_JARS)/.ready #c# Kafka Streams exactly once under kills; needs java and mvn; PROTOCOL=streams|classic ROUNDS=n SEED=s
-	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.chaos.streams $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED))
+	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.chaos.streams $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SEED),--seed $(SEED))
 
 upgrade: $(GROUP)test #c# Upgrade a loaded cluster from each released version to this one, and back, under kills; RELEASE=commit SEED=s
 	@PYTHONPATH=. $(BIN)/python -m tests.upgrade $(if $(RELEASE),--release $(RELEASE)) $(if $(SEED),--seed $(SEED))
@@ -227,7 +230,7 @@ property-long: $(GROUP)test #c# Property tests with 10,000 examples a machine; T
 	  $(or $(TESTS),tests/property)
 
 compatibility: $(GROUP)test $(KAFKA_JARS)/.ready #c# Run every client × scenario and every framework, write clients/COMPATIBILITY.md; needs java, mvn, node, go, cargo, kcat; CLIENTS=a,b SCENARIOS=x,y FRAMEWORKS=a,b replace only these cells
-	@OTTLA_KAFKA_JARS=$(KAFKA_JARS) PYTHONPATH=. $(BIN)/python -m tests.conformance.compatibility \
+	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.conformance.compatibility \
 	  $(if $(CLIENTS),--clients $(CLIENTS)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(FRAMEWORKS),--frameworks $(FRAMEWORKS)) --out clients/COMPATIBILITY.md
 
 # The other stages of .ci/run. Tests that load a cluster and break it run one at a time.
@@ -297,8 +300,8 @@ compose: $(GROUP)test #c# Build the image, run docker-compose.yml and break it; 
 # More JVMs at once starve each other on two cores.
 conformance: WORKERS = 2
 conformance: $(GROUP)test $(KAFKA_JARS)/.ready $(SPRING)/target/classpath #c# Compare with Apache Kafka itself: its tools, its files; needs java, mvn and go
-	OTTLA_KAFKA_JARS=$(KAFKA_JARS) $(PYTEST) $(IN_GROUPS) tests/conformance --ignore=tests/conformance/under_load
-	OTTLA_KAFKA_JARS=$(KAFKA_JARS) $(PYTEST) tests/conformance/under_load
+	$(WITH_KAFKA) $(PYTEST) $(IN_GROUPS) tests/conformance --ignore=tests/conformance/under_load
+	$(WITH_KAFKA) $(PYTEST) tests/conformance/under_load
 
 spring: $(GROUP)test $(SPRING)/target/classpath #c# Run the tests of the Spring Boot application on a cluster of their own; needs java and mvn
 	$(PYTEST) --durations=1 tests/conformance/test_spring_boot.py tests/conformance/test_two_shops.py
@@ -312,13 +315,13 @@ downloads: $(READY) $(KAFKA_JARS)/.ready $(SPRING)/target/classpath
 KAFKA_POM := tests/conformance/kafka/pom.xml
 $(KAFKA_JARS)/.ready: $(KAFKA_POM)
 	rm -rf $(KAFKA_JARS)
-	mvn -q -B -f $(KAFKA_POM) dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=$(KAFKA_JARS)
+	mvn -q -B -f $(KAFKA_POM) dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$(abspath $(KAFKA_JARS))"
 	@touch $@
 
 $(S3_SERVER):
 	@command -v micromamba >/dev/null || { echo "The tests of S3 install SeaweedFS from conda-forge: put micromamba on the PATH."; exit 1; }
 	rm -rf $(@D)
-	micromamba create -q -y -p $(@D) -c conda-forge seaweedfs=4.18
+	micromamba create -q -y -p "$(abspath $(@D))" -c conda-forge seaweedfs=4.18
 	@touch $@
 
 $(AZURE_SERVER):

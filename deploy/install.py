@@ -24,7 +24,7 @@ from typing import Final
 
 _PIP: Final = (sys.executable, "-m", "pip", "--disable-pip-version-check")
 _INSTALL: Final = ("install", "-q", "-c", "constraints.txt")
-_PIP_INSTALL: Final = (*_PIP, *_INSTALL, "--no-compile")
+_PIP_INSTALL: Final = (*_PIP, *_INSTALL, "--no-compile", "--no-user")
 _SECTIONS: Final = ("global", "install", ":env:")
 """Of pip's settings. A later section overrides an earlier one."""
 _VARIABLES: Final = {
@@ -50,6 +50,7 @@ _IRRELEVANT: Final = {
     "progress-bar",
     "require-virtualenv",
     "root-user-action",
+    "user",
 }
 _OWN_VARIABLES: Final = ("UV_CACHE_DIR", "UV_LINK_MODE", "UV_NO_CACHE")
 """The user's settings of uv that apply. They do not change what is installed."""

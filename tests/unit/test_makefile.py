@@ -44,6 +44,26 @@ def test_an_unknown_name_is_refused_with_the_known_ones(target, listed):
     assert listed in found.stdout.split()
 
 
+def test_clean_deletes_nothing_outside_a_clone_with_a_space_in_its_name(tmp_path):
+    for name in ("ottla", "ottla copy/.kafka-jars", "ottla copy/.ottla"):
+        (tmp_path / name).mkdir(parents=True)
+    assert make("-C", tmp_path / "ottla copy", "-f", ROOT / "Makefile", "clean").returncode == 0
+    assert {path.name for path in tmp_path.rglob("*")} == {"ottla", "ottla copy", ".ottla"}
+
+
+def test_a_moved_clone_is_installed_again(tmp_path):
+    def up(folder, option):
+        return make("-C", folder, "-f", ROOT / "Makefile", option, "up", "VENV=.venv").stdout
+
+    clone = tmp_path / "clone"
+    for name in (".venv/pyvenv.cfg", "clients/pyproject.toml", "pyproject.toml", "constraints.txt"):
+        (clone / name).parent.mkdir(parents=True, exist_ok=True)
+        (clone / name).touch()
+    up(clone, "--touch")
+    assert "install.py" not in up(clone, "--dry-run")
+    assert "install.py" in up(clone.rename(tmp_path / "moved"), "--dry-run")
+
+
 def python_that_make_chooses(folder, commands):
     """`commands` has the version that each command reports, or None if the command fails."""
     for name, version in commands.items():
