@@ -44,3 +44,10 @@ jobs:
         with:
           stages: install
       - run: sudo env "PATH=$PATH" CI=true make campaign WHAT=${{ matrix.campaign }}
+      - if: failure() # a campaign that fails keeps its folder, which belongs to root
+        run: sudo tar --create --gzip --ignore-failed-read --file campaign.tar.gz /tmp/ottla-*
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: campaign-${{ strategy.job-index }}
+          path: campaign.tar.gz

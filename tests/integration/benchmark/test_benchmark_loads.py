@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import socketserver
 import struct
+import sys
 import threading
 from pathlib import Path
 
@@ -26,6 +27,7 @@ from tests.benchmark.compare.raw_load import RawLoad, Target
 from tests.benchmark.compare.starts import create_first_topic
 from tests.support.cluster.topics import create_topic
 
+only_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has setpriv")
 needs_compiler = pytest.mark.needs("cc", "setpriv")
 
 
@@ -36,6 +38,7 @@ def cluster():
         yield running
 
 
+@only_linux
 @needs_compiler
 @pytest.mark.parametrize("load", [RawLoad(30), RawLoad(6, 1_000, 1_000)])
 def test_the_limit_writes_every_batch_three_times(tmp_path: Path, load: RawLoad) -> None:
@@ -51,6 +54,7 @@ def test_the_limit_writes_every_batch_three_times(tmp_path: Path, load: RawLoad)
             assert len(log) % header.size == 0
 
 
+@only_linux
 @needs_compiler
 def test_the_limit_does_not_acknowledge_a_damaged_batch(tmp_path: Path) -> None:
     with limit.running(tmp_path) as target:
