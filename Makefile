@@ -246,7 +246,7 @@ chaos-test: $(GROUP)test #c# Failovers under load, and the short form of each ch
 	$(PYTEST) tests/chaos
 
 load: $(GROUP)test #c# The tests that need the whole machine: bursts, and requests at the limits
-	$(PYTEST) tests/load
+	$(PYTEST) -o faulthandler_timeout=900 tests/load
 
 faults: WORKERS = 3
 faults: $(GROUP)test #c# The tests that break real disks and networks; as root
@@ -300,7 +300,7 @@ compose: $(GROUP)test #c# Build the image, run docker-compose.yml and break it; 
 # More JVMs at once starve each other on two cores.
 conformance: WORKERS = 2
 conformance: $(GROUP)test $(KAFKA_JARS)/.ready $(SPRING)/target/classpath #c# Compare with Apache Kafka itself: its tools, its files; needs java, mvn and go
-	$(WITH_KAFKA) $(PYTEST) $(IN_GROUPS) tests/conformance --ignore=tests/conformance/under_load
+	$(WITH_KAFKA) $(PYTEST) -o faulthandler_timeout=900 $(IN_GROUPS) tests/conformance --ignore=tests/conformance/under_load
 	$(WITH_KAFKA) $(PYTEST) tests/conformance/under_load
 
 spring: $(GROUP)test $(SPRING)/target/classpath #c# Run the tests of the Spring Boot application on a cluster of their own; needs java and mvn

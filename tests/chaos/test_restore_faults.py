@@ -44,7 +44,7 @@ def test_replicas_that_are_killed_or_stalled_in_a_download_end_with_equal_logs(
     with Cluster(3, archive=tmp_path, settings=settings) as new, Admin(new.bootstrap) as admin:
         with new.fill_disk(3):
             admin.restore(RestoreRequest(is_download=True))
-            wait_until(lambda: [*log_directory(new, seconds_max=1).glob("large-*")])
+            wait_until(lambda: [*log_directory(new, 1).glob("large-*")])
             new.kill(1)
             new.start(1)
             wait_until(lambda: "cannot restore large-" in new.log(3))
