@@ -258,7 +258,7 @@ object-stores: $(GROUP)test $(S3_SERVER) $(AZURE_SERVER) #c# Test the archive on
 	$(PYTEST) -o faulthandler_timeout=900 tests/object_stores
 
 upgrade-test: $(GROUP)test #c# The short form of upgrade
-	$(PYTEST) tests/upgrade
+	$(PYTEST) -o faulthandler_timeout=900 tests/upgrade
 
 typing: $(GROUP)test $(GROUP)typing #c# Check the examples of the manual with strict mypy and pyright
 	$(PYTEST) tests/typing

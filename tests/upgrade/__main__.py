@@ -10,10 +10,9 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from ottla.local.plan import SettingValue
 from tests.chaos.campaign import SETTINGS
 from tests.chaos.clients import CLIENT_LOG
 from tests.chaos.report import Result, summary, table, write_history
@@ -65,11 +64,10 @@ def run(
     say: Callable[[str], None],
     *,
     load: float = 1.0,
-    settings: Mapping[str, SettingValue] = SETTINGS,
 ) -> Result:
     """One campaign; the cluster's data and the history stay in `folder`."""
     older = released(release)
-    with MixedCluster(older, folder / "cluster", settings) as cluster:
+    with MixedCluster(older, folder / "cluster", SETTINGS) as cluster:
         campaign = Upgrade(cluster, older, seed, passes=passes, load=load, say=say)
         result = campaign.run(0.0, ())
     topics = list(campaign.topics.values())

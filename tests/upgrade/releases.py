@@ -32,7 +32,7 @@ def released(commit: str) -> Path:
         with tempfile.TemporaryDirectory(prefix="ottla-release-") as source:
             _run("git", "-C", ROOT, "archive", "-o", f"{source}/source.tar", commit)
             _run("tar", "-xf", f"{source}/source.tar", "-C", source)
-            _run(sys.executable, "-m", "venv", environment)
+            _run(sys.executable, "-m", "venv", "--without-pip", environment)
             install = (environment / "bin/python", "-I", ROOT / "deploy/install.py")
             _run(*install, "./clients", ".", folder=source)
         ready.touch()
