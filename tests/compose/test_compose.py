@@ -259,6 +259,7 @@ def _join(stack: Stack, service: str) -> None:
     quorum = ("compose", "exec", "-T", "broker-1", "ottla", "quorum")
     stack.docker(*quorum, *told, "--bootstrap", stack.inside)
     stack.docker("rm", "-f", f"{stack.project}-joining")
+    stack.compose("up", "-d", "--wait", "--no-deps", service)
 
 
 def _ask_how_to_add(stack: Stack, told: list[str]) -> bool:
