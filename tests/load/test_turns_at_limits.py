@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from tests.support.turns.checking import check
-from tests.support.turns.measuring import CASES, Case, Meter
+from tests.support.turns.measuring import CASES, Case
 
 TURN_MS_MAX = 100
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.__name__)
 def test_a_request_at_the_limits_makes_no_long_turn(case: Case) -> None:
-    check(case, Meter(is_full=True), TURN_MS_MAX)
+    check(case, TURN_MS_MAX, is_full=True)

@@ -6,7 +6,7 @@ import asyncio
 import ctypes
 import gc
 import time
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import contextmanager
 
 from broker.api.security.authorizer import AclAuthorizer
@@ -28,6 +28,7 @@ from controller.state import (
 from controller.state_machine import Applied, Restored
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from tests.support.broker.replica_manager import Node, lead, running
+from tests.support.turns.measuring import SAMPLES_MAX
 from tests.support.waiting import async_wait_until
 from tests.unit.broker.replication.replication_support import TOPIC_ID
 
@@ -75,6 +76,20 @@ async def longest_turn_ms(
     return 1000 * longest
 
 
+def in_short_turns(measure: Callable[[int], AsyncIterator[float]]):
+    """`measure` yields the longest turn of each of its steps. The lowest sample counts."""
+
+    async def check(count: int) -> None:
+        samples = []
+        for _ in range(SAMPLES_MAX):
+            samples.append(max([turn_ms async for turn_ms in measure(count)]))
+            if samples[-1] < TURN_MS_MAX:
+                break
+        assert min(samples) < TURN_MS_MAX
+
+    return check
+
+
 class Path:
     """The image of a controller, a session, and the cache of a broker."""
 
@@ -99,7 +114,8 @@ class Path:
             await asyncio.sleep(0)
 
 
-async def check_partition_changes(count: int) -> None:
+@in_short_turns
+async def check_partition_changes(count: int) -> AsyncIterator[float]:
     path = Path()
     seen = set()
 
@@ -109,18 +125,19 @@ async def check_partition_changes(count: int) -> None:
             seen.add((first and first.leader_id, last and last.leader_id))
 
     for records in ([CREATED, *partitions(count, 1)], partitions(count, 2)):
-        assert await longest_turn_ms(path.commit(records), look) < TURN_MS_MAX
+        yield await longest_turn_ms(path.commit(records), look)
         assert path.cache.state == path.image.state
-    assert await longest_turn_ms(path.commit([TopicRemoved(TOPIC_ID)]), look) < TURN_MS_MAX
+    yield await longest_turn_ms(path.commit([TopicRemoved(TOPIC_ID)]), look)
     assert seen == {(None, None), (1, 1), (2, 2)}
 
 
-async def check_acl_changes(count: int) -> None:
+@in_short_turns
+async def check_acl_changes(count: int) -> AsyncIterator[float]:
     path = Path()
     rules = AclAuthorizer(path.cache)._rules
     for change, is_allowed in ((AclAdded, True), (AclRemoved, False)):
         records: list[Record] = [change(acl(str(number))) for number in range(count)]
-        assert await longest_turn_ms(path.commit(records)) < TURN_MS_MAX
+        yield await longest_turn_ms(path.commit(records))
         decision = rules.decide("User:a", "::1", Operation.READ, ResourceType.TOPIC, str(count - 1))
         assert decision.is_allowed == is_allowed
 
@@ -129,7 +146,8 @@ async def tell(node: Node, *records: Record) -> None:
     await run_steps(node.metadata.apply_in_steps(records, node.metadata.offset + 1, 1))
 
 
-async def check_replica_changes(count: int) -> None:
+@in_short_turns
+async def check_replica_changes(count: int) -> AsyncIterator[float]:
     async with running() as node:
         await lead(node, count)
 
@@ -151,4 +169,4 @@ async def check_replica_changes(count: int) -> None:
             change(lambda: not last.is_leader, *partitions(count, 2)),
             change(lambda: not node.manager.partitions, TopicRemoved(TOPIC_ID)),
         ):
-            assert await longest_turn_ms(work) < TURN_MS_MAX
+            yield await longest_turn_ms(work)

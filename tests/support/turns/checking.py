@@ -8,15 +8,22 @@ from pathlib import Path
 import uvloop
 
 from tests.support.turns import measuring
-from tests.support.turns.measuring import CASES, Case, Meter
+from tests.support.turns.measuring import CASES, SAMPLES_MAX, Case, Meter
 
 for path in sorted(Path(measuring.__file__).parent.glob("*_cases.py")):
     importlib.import_module(f"tests.support.turns.{path.stem}")
 
 
-def check(case: Case, meter: Meter, bound_ms: float) -> None:
-    uvloop.run(case(meter))
-    for name, longest_ms in meter.longest_ms.items():
-        print(f"\nturn {name:40} {longest_ms:7.1f} ms  {case.__name__}", end="")  # noqa: T201
-    assert {key.name for key in CASES[case]} <= meter.longest_ms.keys()
-    assert {name: ms for name, ms in meter.longest_ms.items() if ms > bound_ms} == {}
+def check(case: Case, bound_ms: float, *, is_full: bool) -> None:
+    """Judge each API by its lowest sample."""
+    lowest_ms: dict[str, float] = {}
+    for _ in range(SAMPLES_MAX):
+        meter = Meter(is_full=is_full)
+        uvloop.run(case(meter))
+        assert {key.name for key in CASES[case]} <= meter.longest_ms.keys()
+        for name, longest_ms in meter.longest_ms.items():
+            print(f"\nturn {name:40} {longest_ms:7.1f} ms  {case.__name__}", end="")  # noqa: T201
+            lowest_ms[name] = min(longest_ms, lowest_ms.get(name, longest_ms))
+        if not (too_long := {name: ms for name, ms in lowest_ms.items() if ms > bound_ms}):
+            break
+    assert too_long == {}

@@ -27,6 +27,9 @@ from storage.time_slicing import GC_THRESHOLDS
 
 Case = Callable[["Meter"], Coroutine[Any, Any, None]]
 CASES: dict[Case, tuple[ApiKey, ...]] = {}
+SAMPLES_MAX = 3
+"""The lowest sample counts, as in `timeit`. CPU time includes page faults and stalls of a virtual
+machine, which add to random turns. A turn that computes for too long is in every sample."""
 LISTENER = "P"
 """The listener of the brokers in tests.support.controller.cluster_states."""
 

@@ -10,7 +10,7 @@ import pytest
 
 from broker.api.handlers import handlers
 from tests.support.turns.checking import check
-from tests.support.turns.measuring import CASES, Case, Meter
+from tests.support.turns.measuring import CASES, Case
 
 TURN_MS_MAX = 30
 
@@ -22,4 +22,4 @@ def test_every_api_has_a_case() -> None:
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.__name__)
 def test_a_large_request_makes_no_long_turn(case: Case) -> None:
-    check(case, Meter(is_full=False), TURN_MS_MAX)
+    check(case, TURN_MS_MAX, is_full=False)
