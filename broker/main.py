@@ -167,8 +167,11 @@ def main(arguments: Sequence[str] | None = None) -> None:
 
 
 def _end_at_once(*_: object) -> NoReturn:
-    """SIGTERM before the loop runs: nothing is open yet."""
-    raise SystemExit(0)
+    """SIGTERM before the loop runs: nothing is open yet.
+
+    An exception would be lost in a finalizer, and would break a loop that is just starting.
+    """
+    os._exit(0)
 
 
 def _fail(message: str, code: int) -> NoReturn:

@@ -21,6 +21,22 @@ GroupCoordinator.run = run
 broker.main.main(sys.argv[1:])
 """
 
+SIGNALLED = """
+import signal, sys, uvloop
+import broker.main
+
+class Finalized:
+    def __del__(self):
+        signal.raise_signal(signal.SIGTERM)
+
+def run(main):
+    Finalized()
+    raise RuntimeError("the signal is lost")
+
+uvloop.run = run
+broker.main.main(sys.argv[1:])
+"""
+
 
 def marks(cluster: Cluster) -> set[str]:
     """What the folders of all nodes say about how these stopped."""
@@ -74,6 +90,14 @@ def test_sigterm_while_starting_ends_a_node_cleanly() -> None:
         cluster.start(1, wait=False)
         wait_until(lambda: log.stat().st_size > size)
         assert cluster.stop(1)
+
+
+def test_sigterm_ends_a_starting_node_also_where_no_exception_can_pass() -> None:
+    with Cluster(brokers=1) as cluster:
+        cluster.stop(1)
+        config = cluster.directory / "node-1" / "node.toml"
+        command = [sys.executable, "-c", SIGNALLED, "--config", str(config)]
+        subprocess.run(command, timeout=SECONDS_MAX, check=True)
 
 
 def test_a_metadata_folder_that_cannot_be_written_is_a_sentence(tmp_path: Path) -> None:
