@@ -33,6 +33,12 @@ def reuse_freed_buffers() -> None:
     SingleUseBuffer(_HEAP_BLOCK_BYTES_MAX)
 
 
+def return_freed_memory() -> None:
+    """Let glibc return the free pages inside its heaps to the system. This may take long."""
+    if (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
+        trim(ctypes.c_size_t(0))
+
+
 def lasting(batch: memoryview) -> bytes | memoryview:
     """A borrowed batch, in memory that does not change and holds little else."""
     buffer = batch.obj

@@ -227,4 +227,17 @@ class StorageSettings:
         "The free space that appends leave on the disk of each log directory. 0 leaves none.",
         minimum=0,
     )
+    scrub_interval_ms: int = setting(
+        "ottla.scrub.interval.ms",
+        604_800_000,
+        "How often a broker reads all its replicas from the disk to find damage. A controller "
+        "checks its files at least each minute. 0: only when 'ottla scrub' asks for it.",
+        minimum=0,
+    )
+    scrub_bytes_per_second: int = setting(
+        "ottla.scrub.bytes.per.second",
+        16_777_216,
+        "The highest rate at which a scrub reads each log directory.",
+        minimum=1_024,
+    )
     producer_expiration_ms: int = run_time_setting(PRODUCER_ID_EXPIRATION_MS)

@@ -39,12 +39,18 @@ class Directories:
         checkpoints: Checkpoints,
         home: LogDirectory | None,
         vfs: Vfs,
+        *,
+        store: LmdbStore | None,
+        owner: tuple[str, int],
     ) -> None:
         self.all = tuple(directories)
         self.checkpoints = checkpoints
         self._locks = tuple(locks)
         self._home = home  # holds the checkpoints; None once it has failed
         self._vfs = vfs
+        self._store = store
+        self._owner = owner  # cluster id, node id
+        self._running_marks: dict[LogDirectory, bytes] = {}
         self._broker_epoch = -1
         self._mark_lock = threading.Lock()  # one mark at a time, whichever thread writes it
 
@@ -69,16 +75,19 @@ class Directories:
             vfs=vfs,
             min_free_bytes=min_free_bytes,
         )
-        home = None
+        home = store = None
         try:
             if checkpoints is None:
-                home, checkpoints = _open_checkpoints(directories)
+                home, store = _open_store(directories)
+                checkpoints = Checkpoints(store)
             _forget_what_is_stale(directories, checkpoints)
         except BaseException:
             for lock in locks:
                 lock.release()
             raise
-        return cls(directories, locks, checkpoints, home, vfs)
+        return cls(
+            directories, locks, checkpoints, home, vfs, store=store, owner=(cluster_id, node_id)
+        )
 
     # Marks
 
@@ -114,6 +123,23 @@ class Directories:
         except OSError as error:
             _log.error("%s could not be marked %s: %s", directory.path, state.value, error)
 
+    def scrub(self, directory: LogDirectory) -> list[str]:
+        """Repair the directory's own files from memory, and return the paths of the damaged ones.
+
+        Blocks. OSError: the disk.
+        """
+        meta = marks.MetaProperties(*self._owner, directory.directory_id)
+        meta_path = os.path.join(directory.path, names.META_PROPERTIES)
+        mark_path = os.path.join(directory.path, names.STOP_MARK)
+        damaged = [meta_path] if marks.repair(self._vfs, meta_path, marks.meta_text(meta)) else []
+        with self._mark_lock:
+            mark = self._running_marks.get(directory)
+            if mark is not None and marks.repair(self._vfs, mark_path, mark):
+                damaged.append(mark_path)
+        if directory is self._home and self._store is not None:
+            self._store.rewrite()
+        return damaged
+
     def release(self) -> None:
         """Release the locks, so that another process can use the directories."""
         for lock in self._locks:
@@ -122,7 +148,12 @@ class Directories:
     def _write_mark(self, directory: LogDirectory, state: MarkState) -> None:
         with self._mark_lock:
             checkpoints_id = directory.checkpoints_id or ""
-            marks.write_mark(self._vfs, directory.path, state, self._broker_epoch, checkpoints_id)
+            self._running_marks.pop(directory, None)
+            mark = marks.write_mark(
+                self._vfs, directory.path, state, self._broker_epoch, checkpoints_id
+            )
+            if state is MarkState.RUNNING:
+                self._running_marks[directory] = mark
 
     def _disown_checkpoints(self, error: OSError) -> None:
         """Remove the failed environment from all marks, so that no later start uses it."""
@@ -189,7 +220,7 @@ class Directories:
             )
 
 
-def _open_checkpoints(directories: Sequence[LogDirectory]) -> tuple[LogDirectory, Checkpoints]:
+def _open_store(directories: Sequence[LogDirectory]) -> tuple[LogDirectory, LmdbStore]:
     """Open the environment in the first directory where that works."""
     for directory in directories:
         if directory.offline:
@@ -203,7 +234,7 @@ def _open_checkpoints(directories: Sequence[LogDirectory]) -> tuple[LogDirectory
                 ) from error
             directory.fail(error)
         else:
-            return directory, Checkpoints(store)
+            return directory, store
     raise ConfigError(
         f"no log directory can be used ({directories[0].failure}): repair one, or choose other "
         "folders in log.dirs"

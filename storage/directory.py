@@ -9,6 +9,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.errors import DiskFull
 from storage.free_space import FreeSpace
+from storage.open_segments import OpenSegments
 from storage.writer import DirectoryWriter
 
 _log = logging.getLogger(__name__)
@@ -32,6 +33,7 @@ class LogDirectory:
     __slots__ = (
         "checkpoints_id",
         "checkpoints_lost",
+        "damage_count",
         "delay_ms",
         "directory_id",
         "failure",
@@ -39,6 +41,7 @@ class LogDirectory:
         "is_hanging",
         "is_stuck",
         "last_broker_epoch",
+        "open_segments",
         "path",
         "running",
         "stop_state",
@@ -72,6 +75,8 @@ class LogDirectory:
         self.checkpoints_lost = False
         self.running = False  # whether the mark durably says `running`: only then may logs append
         self.failure: str | None = None
+        self.open_segments = OpenSegments()
+        self.damage_count = 0  # damaged ranges and files that this process has found here
         self.writer = DirectoryWriter()
         # Set by the broker from the writer's samples: how long a write takes, and whether one has
         # not ended for many seconds.

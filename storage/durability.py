@@ -3,7 +3,7 @@
 - The *recovery point*: everything below it is synced. A flush raises it. A truncation below it
   first lowers it, and does so durably if the checkpoints may hold a higher one.
 - The *index point*: segments that end at or below it have their indexes saved and synced. It lags
-  behind the recovery point, since a log saves the indexes of its active segment only on closing.
+  behind the recovery point, and may lie within a segment: the entries below it are then saved.
 
 `flush` runs in a worker thread, and all other methods run in the event loop's thread.
 """
@@ -88,6 +88,19 @@ class Durability:
                     target = log_end_offset if everything else start
                     self.recovery_point = max(self.recovery_point, target)
                     self.index_point = max(self.index_point, target if closing else start)
+
+    def save_indexes(self, segment: Segment, end_offset: int, truncations: int) -> None:
+        """Raise the index point to `end_offset` in a growing segment, after a flush. Blocks.
+
+        `truncations` is that number at the time when the log ended at `end_offset`.
+        """
+        with self._flush_lock:
+            if segment.save_indexes():
+                self.names_dirty = True
+            self._sync_names()
+            with self._point_lock:
+                if truncations == self._truncations and end_offset <= self.recovery_point:
+                    self.index_point = max(self.index_point, end_offset)
 
     def lower(self, offset: int, *, is_truncating: bool = False) -> None:
         """Lower the points to `offset`. A flush that is under way does not raise them again.

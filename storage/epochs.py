@@ -18,17 +18,13 @@ from ottla.core.checks import check
 class LeaderEpochCache:
     """The leader epochs of one log."""
 
-    __slots__ = ("_entries",)
+    __slots__ = ("entries",)
 
     def __init__(self, entries: Iterable[tuple[int, int]] = ()) -> None:
-        self._entries: list[tuple[int, int]] = []
+        self.entries: tuple[tuple[int, int], ...] = ()
+        """(leader epoch, start offset), oldest first. A thread may keep this value."""
         for leader_epoch, start_offset in entries:
             self.assign(leader_epoch, start_offset)
-
-    @property
-    def entries(self) -> tuple[tuple[int, int], ...]:
-        """(leader epoch, start offset), oldest first."""
-        return tuple(self._entries)
 
     def assign(self, leader_epoch: int, start_offset: int) -> None:
         """Note that the records from `start_offset` on belong to `leader_epoch`.
@@ -36,8 +32,8 @@ class LeaderEpochCache:
         `start_offset` is the log end. If `leader_epoch` is already the newest, nothing changes. An
         epoch without records is replaced.
         """
-        if self._entries:
-            newest_epoch, newest_start = self._entries[-1]
+        if self.entries:
+            newest_epoch, newest_start = self.entries[-1]
             if leader_epoch == newest_epoch:
                 return
             check(
@@ -45,19 +41,28 @@ class LeaderEpochCache:
                 "leader epochs of a log must grow",
                 leader_epoch=leader_epoch,
                 start_offset=start_offset,
-                newest=self._entries[-1],
+                newest=self.entries[-1],
             )
             if start_offset == newest_start:
-                self._entries.pop()
-        self._entries.append((leader_epoch, start_offset))
+                self.entries = self.entries[:-1]
+        self.entries += ((leader_epoch, start_offset),)
+
+    def correct(self, leader_epoch: int, base_offset: int, end_offset: int) -> None:
+        """Note the epoch of a repaired batch. It lies between those of the intact neighbours."""
+        entries = self.entries
+        self.truncate_to(base_offset)
+        self.assign(leader_epoch, base_offset)
+        for later_epoch, start_offset in entries:
+            if later_epoch > leader_epoch:
+                self.assign(later_epoch, max(start_offset, end_offset))
 
     def latest(self) -> int | None:
         """Return the newest epoch, even if it has no records, or None if there is no entry."""
-        return self._entries[-1][0] if self._entries else None
+        return self.entries[-1][0] if self.entries else None
 
     def epoch_at(self, offset: int) -> int | None:
         """Return the epoch that `offset` belongs to, or None if it is below the first entry."""
-        for leader_epoch, start_offset in reversed(self._entries):
+        for leader_epoch, start_offset in reversed(self.entries):
             if start_offset <= offset:
                 return leader_epoch
         return None
@@ -69,12 +74,12 @@ class LeaderEpochCache:
         (`leader_epoch`, start of the first epoch). If it is above the newest known epoch, this
         returns None, since the log knows nothing about it.
         """
-        if not self._entries or leader_epoch < 0 or leader_epoch > self._entries[-1][0]:
+        if not self.entries or leader_epoch < 0 or leader_epoch > self.entries[-1][0]:
             return None
-        if leader_epoch == self._entries[-1][0]:
+        if leader_epoch == self.entries[-1][0]:
             return leader_epoch, log_end_offset
         floor: int | None = None
-        for entry_epoch, start_offset in self._entries:
+        for entry_epoch, start_offset in self.entries:
             if entry_epoch > leader_epoch:
                 return (leader_epoch if floor is None else floor), start_offset
             floor = entry_epoch
@@ -82,14 +87,13 @@ class LeaderEpochCache:
 
     def truncate_to(self, offset: int) -> None:
         """Drop the entries that start at or above `offset`, which is the new log end."""
-        while self._entries and self._entries[-1][1] >= offset:
-            self._entries.pop()
+        while self.entries and self.entries[-1][1] >= offset:
+            self.entries = self.entries[:-1]
 
     def forget_below(self, log_start_offset: int) -> None:
         """Drop the epochs that end at or below `log_start_offset`, but never the newest one."""
-        entries = self._entries
-        while len(entries) > 1 and entries[1][1] <= log_start_offset:
-            del entries[0]
+        while len(self.entries) > 1 and self.entries[1][1] <= log_start_offset:
+            self.entries = self.entries[1:]
 
     def clear(self) -> None:
-        self._entries.clear()
+        self.entries = ()

@@ -61,7 +61,7 @@ class NoFolder(ProtocolError):
 
 
 class DamagedBatch(OSError):
-    """A read returned other bytes than were written. Only this log is affected, not its disk."""
+    """A read returned other bytes than were written. The log knows, and examines them."""
 
 
 class IndexesNotSaved(OSError):

@@ -2,7 +2,8 @@
 
 1. Measure the free space of the directories, and notice files that somebody has removed.
 2. Sync rolled segments, and whole logs if `flush.messages` or `flush.ms` requires it.
-3. Delete segments that retention does not keep, and expire producers that are inactive.
+3. Delete segments that retention does not keep, and expire producers that are inactive. Roll active
+   segments that are old. Take the recovery snapshots that replay_limit.py asks for.
 4. Close files that nobody reads.
 5. Mark directories that failed, and remove files and folders that are out of use.
 6. Write the checkpoints.
@@ -41,6 +42,7 @@ from storage.log import Log
 from storage.open_logs import OpenLogs, RetiredFolders
 from storage.reclaiming import Rewrite, plan_rewrite, replace_segments, write_copy
 from storage.removed_files import Rescue, find_removed, is_removed
+from storage.replay_limit import WORK_MAX, choose_due
 from storage.time_slicing import for_each
 from storage.vfs import Vfs
 from storage.work_counts import WorkCounts
@@ -53,6 +55,7 @@ Arguments = TypeVarTuple("Arguments")
 INTERVAL_MS = 1_000
 CHECKPOINT_INTERVAL_MS = 5_000  # replica.high.watermark.checkpoint.interval.ms
 RETENTION_INTERVAL_MS = 300_000  # log.retention.check.interval.ms
+ROLL_INTERVAL_MS = 10_000  # for compacted logs; others roll with retention
 COLD_INTERVAL_MS = 60_000  # files of sealed segments that nobody read for this long are closed
 PRODUCER_EXPIRATION_MS = 86_400_000  # producer.id.expiration.ms
 REWRITE_RETRY_MS = 10_000
@@ -87,9 +90,13 @@ class Housekeeping:
         self._retention_due_ms = dict.fromkeys(
             directories.all, clock.now_ms() + retention_interval_ms
         )
+        self._roll_due_ms = dict.fromkeys(directories.all, clock.now_ms() + ROLL_INTERVAL_MS)
+        self._replayed: dict[LogDirectory, dict[Log, None]] = {one: {} for one in directories.all}
+        self._snapshot_locks = {one: asyncio.Lock() for one in directories.all}
         self._cold_due_ms = dict.fromkeys(directories.all, clock.now_ms() + COLD_INTERVAL_MS)
         self._rewrite_due_ms = clock.now_ms()
         self._watched: dict[Log, None] = {}
+        self._committing: asyncio.Future[bool] | None = None
         self._complained = ""  # the error of the last failed commit, to log it once
 
     async def run(self) -> None:
@@ -121,8 +128,13 @@ class Housekeeping:
         if now_ms >= self._retention_due_ms[directory]:
             self._retention_due_ms[directory] = now_ms + self._retention_interval_ms
             await for_each(self._logs_in(directory), self._apply_retention)
+        if now_ms >= self._roll_due_ms[directory]:
+            self._roll_due_ms[directory] = now_ms + ROLL_INTERVAL_MS
+            await for_each([log for log in self._logs_in(directory) if log.config.compacts], _roll)
         if directory.free_space.full:
             await self._free_space(directory)
+        await self._limit_replay(directory)
+        directory.open_segments.trim()
         if is_cold_due:
             self._cold_due_ms[directory] = now_ms + COLD_INTERVAL_MS
             await for_each(self._logs_in(directory), self._release_cold)
@@ -183,17 +195,54 @@ class Housekeeping:
             rescue.finish()
             rescue.sync()
 
+    # Recovery snapshots
+
+    async def _limit_replay(self, directory: LogDirectory) -> bool:
+        """Take some snapshots that are due. Returns whether there were any."""
+        async with self._snapshot_locks[directory]:
+            logs = (*self._replayed[directory], *self._watched_in(directory))
+            replays = {log: log.replay for log in logs if log.replay.work and log.usable}
+            self._replayed[directory] = dict.fromkeys(replays)
+            work_max = WORK_MAX // len(self._replayed)
+            due = choose_due(replays, work_max, self._clock.timestamp_ms())
+            if not due or directory.free_space.full:  # a sync might fail, and end the directory
+                return False
+            for log in due:
+                await self._take_snapshot(log)
+        if not self._committing or self._committing.done():
+            # Not awaited: the checkpoints may lie on another disk, which hangs.
+            loop = asyncio.get_running_loop()
+            self._committing = loop.run_in_executor(self._writer, self.commit)
+        return True
+
+    async def _take_snapshot(self, log: Log) -> None:
+        producers = log.producers
+        with contextlib.closing(producers.encode_in_steps()) as steps:
+            for data in steps:
+                if data is None:
+                    await asyncio.sleep(0)
+        if self._logs.holds(log) and log.usable and log.producers is producers:
+            await self._in_thread(log.directory, _flush, log, log.take_recovery_snapshot(data))
+            self._note_checkpoint(log)
+        else:
+            self._replayed[log.directory].pop(log, None)
+
     # Retention
 
     async def apply_retention(self) -> None:
-        """Delete old segments and expire inactive producers, in all logs."""
+        """Do step 3 in all logs, without waiting for its interval."""
         await for_each(self._logs.all(), self._apply_retention)
+        for directory in self._directories.all:
+            while await self._limit_replay(directory):
+                pass
+        await asyncio.get_running_loop().run_in_executor(self._writer, self.commit)
 
     def _apply_retention(self, log: Log) -> None:
         if log.usable:
             timestamp_ms = self._clock.timestamp_ms()
             self._delete_old(log, timestamp_ms)
             log.expire_producers(timestamp_ms, self.producer_expiration_ms)
+            _roll(log)
 
     def _delete_old(self, log: Log, timestamp_ms: int) -> None:
         before, hold = log.size_bytes, self._logs.hold(log)
@@ -330,6 +379,8 @@ class Housekeeping:
     def _note_checkpoint(self, log: Log) -> None:
         if self._logs.holds(log):  # the checkpoint of a deleted log must not come back
             log.note_checkpoint()
+            if log.replay.work:
+                self._replayed[log.directory][log] = None
         if not _has_work(log):
             self._watched.pop(log, None)
 
@@ -356,6 +407,12 @@ async def _repeat(work: Callable[[], Awaitable[None]]) -> None:
     while True:
         await asyncio.sleep(INTERVAL_MS / 1000)
         await work()
+
+
+def _roll(log: Log) -> None:
+    if log.usable and not log.directory.free_space.full:
+        with contextlib.suppress(ProtocolError):  # the next append reports the fault of the disk
+            log.roll_if_old()
 
 
 def _has_work(log: Log) -> bool:

@@ -16,11 +16,13 @@ from __future__ import annotations
 
 import sys
 from array import array
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable
+from operator import lt
 from struct import Struct
 
 from ottla.core.errors import DecodeError
+from storage.scan import read_pages
 from storage.vfs import OpenMode, Vfs, VfsFile, replace_file, write_all
 
 OFFSET_ENTRY_SIZE = 8
@@ -88,6 +90,12 @@ class OffsetIndex:
         """Return (last offset, position) of the last entry at or before a file position."""
         return self._entry(bisect_right(self._positions, position) - 1)
 
+    def between(self, offset: int, end_offset: int) -> list[tuple[int, int]]:
+        """Return the entries whose offset is in [`offset`, `end_offset`)."""
+        first = bisect_left(self._offsets, offset - self.base_offset)
+        end = min(bisect_left(self._offsets, end_offset - self.base_offset), self.count)
+        return [*filter(None, map(self._entry, range(first, end)))]
+
     def cut(self, size: int) -> None:
         """Drop the entries of batches that begin at or beyond `size` bytes."""
         keep = bisect_right(self._positions, size - 1) if size else 0
@@ -119,11 +127,15 @@ class TimeIndex:
         if len(data) % TIME_ENTRY_SIZE:
             raise DecodeError(f"a time index of {len(data)} bytes")
         index = cls(base_offset)
-        for timestamp, relative in _TIME_ENTRY.iter_unpack(data):
-            if timestamp < 0 or relative < 0:
-                raise DecodeError("a negative number in a time index")
-            index._timestamps.append(timestamp)
-            index._offsets.append(relative)
+        cells = array("I", data)
+        index._offsets = cells[2::3]
+        del cells[2::3]
+        index._timestamps = array("q", cells.tobytes())
+        if _LITTLE_ENDIAN:
+            index._offsets.byteswap()
+            index._timestamps.byteswap()
+        if data and (index._timestamps[0] < 0 or index._offsets[-1] > RELATIVE_OFFSET_MAX):
+            raise DecodeError("a negative number in a time index")
         if not (_grows(index._timestamps) and _grows(index._offsets)):
             raise DecodeError("the entries of a time index do not grow")
         return index
@@ -158,6 +170,12 @@ class TimeIndex:
     def floor_offset(self, offset: int) -> tuple[int, int] | None:
         """Return (timestamp, last offset) of the last entry at or below `offset`."""
         return self._entry(bisect_right(self._offsets, offset - self.base_offset) - 1)
+
+    def between(self, offset: int, end_offset: int) -> list[tuple[int, int]]:
+        """Return the entries whose offset is in [`offset`, `end_offset`)."""
+        first = bisect_left(self._offsets, offset - self.base_offset)
+        end = min(bisect_left(self._offsets, end_offset - self.base_offset), self.count)
+        return [*filter(None, map(self._entry, range(first, end)))]
 
     def cut(self, next_offset: int) -> None:
         """Drop the entries whose offset is at or above `next_offset`."""
@@ -196,9 +214,16 @@ class StoredOffsetIndex:
     def last(self) -> tuple[int, int] | None:
         return self._entry(self.count - 1)
 
+    def between(self, offset: int, end_offset: int) -> list[tuple[int, int]]:
+        """Return the entries whose offset is in [`offset`, `end_offset`)."""
+        first = bisect_left(range(self.count), offset - self.base_offset, key=self._offset)
+        end = bisect_left(range(self.count), end_offset - self.base_offset, first, key=self._offset)
+        data = read_pages(self._file, (end - first) * OFFSET_ENTRY_SIZE, first * OFFSET_ENTRY_SIZE)
+        return OffsetIndex.decode(data, self.base_offset).between(offset, end_offset)
+
     def load(self) -> OffsetIndex:
         """Load the whole index into memory. Raises DecodeError if it is damaged."""
-        return OffsetIndex.decode(self._file.pread(self._file.size(), 0), self.base_offset)
+        return OffsetIndex.decode(read_pages(self._file, self._file.size(), 0), self.base_offset)
 
     def _entry(self, number: int) -> tuple[int, int] | None:
         if number < 0:
@@ -236,9 +261,16 @@ class StoredTimeIndex:
     def last(self) -> tuple[int, int] | None:
         return self._entry(self.count - 1)
 
+    def between(self, offset: int, end_offset: int) -> list[tuple[int, int]]:
+        """Return the entries whose offset is in [`offset`, `end_offset`)."""
+        first = bisect_left(range(self.count), offset - self.base_offset, key=self._offset)
+        end = bisect_left(range(self.count), end_offset - self.base_offset, first, key=self._offset)
+        data = read_pages(self._file, (end - first) * TIME_ENTRY_SIZE, first * TIME_ENTRY_SIZE)
+        return TimeIndex.decode(data, self.base_offset).between(offset, end_offset)
+
     def load(self) -> TimeIndex:
         """Load the whole index into memory. Raises DecodeError if it is damaged."""
-        return TimeIndex.decode(self._file.pread(self._file.size(), 0), self.base_offset)
+        return TimeIndex.decode(read_pages(self._file, self._file.size(), 0), self.base_offset)
 
     def _entry(self, number: int) -> tuple[int, int] | None:
         if number < 0:
@@ -278,7 +310,7 @@ def save_entries(
 
 
 def _read_entry(file: VfsFile, entry: Struct, number: int) -> tuple[int, int]:
-    data = file.pread(entry.size, number * entry.size)
+    data = read_pages(file, entry.size, number * entry.size)
     if len(data) < entry.size:
         raise DecodeError(f"{file.path} ends before its entry number {number}")
     first, second = entry.unpack(data)
@@ -286,4 +318,4 @@ def _read_entry(file: VfsFile, entry: Struct, number: int) -> tuple[int, int]:
 
 
 def _grows(column: array[int]) -> bool:
-    return all(map(int.__lt__, column, column[1:]))
+    return all(map(lt, column, column[1:]))

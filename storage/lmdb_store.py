@@ -24,6 +24,7 @@ The first release ignores the seal. Its commits raise the id, so a seal with ano
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import logging
 import os
@@ -36,7 +37,9 @@ import lmdb
 from crc32c import crc32c
 
 from storage.checkpoints import FORMAT_VERSION, VERSION_KEY
+from storage.descriptors import with_descriptors
 from storage.errors import NewerFormat
+from storage.vfs import OsVfs
 
 _log = logging.getLogger(__name__)
 
@@ -72,7 +75,8 @@ class LmdbStore:
     def __init__(self, path: str, map_size: int = MAP_SIZE_START) -> None:
         self._path = path
         self._environment, self._checksum = _open(path, map_size)
-        self._lock = threading.Lock()  # guards `_groups`; only one thread at a time writes
+        self._lock = threading.Lock()  # guards `_groups`
+        self._write_lock = threading.Lock()  # guards `_environment`
         self._groups: dict[bytes, dict[bytes, bytes]] = {}
         with self._environment.begin() as transaction:
             self._remember(entry for entry in transaction.cursor() if entry[0] != _SEAL_KEY)
@@ -107,6 +111,10 @@ class LmdbStore:
                     del self._groups[key[:_GROUP_BYTES]]
 
     def write(self, changes: Mapping[bytes, bytes | None]) -> None:
+        with self._write_lock:
+            self._write(changes)
+
+    def _write(self, changes: Mapping[bytes, bytes | None]) -> None:
         if self._failure is not None:
             raise self._failure
         for _ in range(_GROWTHS_MAX):
@@ -136,8 +144,33 @@ class LmdbStore:
                 raise self._failure from error
         raise OSError(errno.ENOSPC, "LMDB: the map is full", self._path)
 
+    def rewrite(self) -> None:
+        """Replace the file by a new one with the entries in memory. A crash leaves one of both.
+
+        The scrubber does this in place of a check, because LMDB can end the process when it reads a
+        damaged page. Raises OSError; ENOSPC if the old file stays in use.
+        """
+        file = os.path.join(self._path, _DATA_FILE)
+        with self._write_lock:
+            if self._failure is not None or not os.path.exists(file):
+                return
+            entries = [entry for group in self._groups.values() for entry in group.items()]
+            checksum = _write_file(f"{file}.tmp", entries)
+            self._environment.close()
+            try:
+                os.rename(f"{file}.tmp", file)
+                with_descriptors(OsVfs().fsync_dir, self._path)
+                self._environment, self._checksum = _open_environment(self._path, MAP_SIZE_START)
+                if self._checksum != checksum:
+                    raise lmdb.CorruptedError("the new file has other entries")
+            except (OSError, lmdb.Error) as error:
+                self._failure = OSError(errno.EIO, f"LMDB: {error}", self._path)
+                raise self._failure from error
+
     def close(self) -> None:
-        self._environment.close()
+        with self._write_lock:
+            self._failure = self._failure or OSError(errno.EIO, "LMDB: closed", self._path)
+            self._environment.close()
 
     def _is_disk_full(self) -> bool:
         """Whether the disk is full. LMDB reports a short write as an input/output error."""
@@ -150,6 +183,29 @@ class LmdbStore:
     def _grow(self) -> None:
         size = self._environment.info()["map_size"]
         self._environment.set_mapsize(size + min(size, _MAP_SIZE_STEP_MAX))
+
+
+def _write_file(path: str, entries: list[tuple[bytes, bytes]]) -> int:
+    """Create a synced and sealed data file, and return its checksum."""
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(path)
+    size = 4 * sum(len(key) + len(value) for key, value in entries)  # pages may be half empty
+    map_size = (size // MAP_SIZE_START + 2) * MAP_SIZE_START
+    checksum = 0
+    try:
+        with (
+            lmdb.open(path, map_size=map_size, subdir=False, mode=0o600, lock=False) as new,
+            new.begin(write=True) as transaction,
+        ):
+            for key, value in entries:
+                transaction.put(key, value)
+                checksum ^= _checksum(key, value)
+            transaction.put(_SEAL_KEY, _SEAL.pack(transaction.id(), checksum))
+    except lmdb.Error as error:
+        with contextlib.suppress(OSError):
+            os.unlink(path)
+        raise OSError(errno.ENOSPC, f"LMDB: {error}", path) from error
+    return checksum
 
 
 def _open(path: str, map_size: int) -> tuple[Any, int]:

@@ -6,10 +6,12 @@ What a log consists of, and who owns it:
     epochs, producers   what the batches say, in memory             epochs.py, producers.py
     offsets             log start, log end, clean offset            here
     durable points      what is synced, what checkpoints may say    durability.py
+    damage              the offsets that cannot be read             damage.py
     health              why the log refuses work, if it does        log_health.py
 
 Others read them. Only the methods of `Log` change them: those under "Leader epochs", "Appending",
-"Truncating", "Retention", "Compaction", "Saving" and "Moving" below.
+"Truncating", "Retention", "Compaction", "Saving" and "Moving" below. The exceptions concern
+damage: examining.py, replaying.py and repair.py.
 
 A method changes the memory at once, and queues the changes of the files (write_queue.py). Reads see
 the memory. Only what lies below `written_end_offset` survives the end of the process, so nothing
@@ -44,25 +46,37 @@ import contextlib
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import NoReturn
+from functools import partial
+from typing import NoReturn, TypeVar, TypeVarTuple
 
 from ottla.core.clock import Clock, node_timestamp_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.record.batch import BatchHeader, patch_log_append_time, patch_offset_and_epoch
+from ottla.record.batch import (
+    BatchHeader,
+    patch_log_append_time,
+    patch_offset_and_epoch,
+    read_header,
+)
 from storage import names, search
 from storage.buffers import lasting
+from storage.checked_batches import Damage, KnownDamage, Suspicion
 from storage.checkpoints import Checkpoints, LogKey
+from storage.compaction.deletions import Compacted, Deletions
 from storage.config import LogConfig, TimestampType
+from storage.damage import LogDamage
 from storage.directory import LogDirectory, StopState
 from storage.durability import Durability
-from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
+from storage.errors import DISK_FULL, NO_DESCRIPTOR, DamagedBatch, IndexesNotSaved
 from storage.indexes import RELATIVE_OFFSET_MAX
 from storage.log_health import LogHealth
 from storage.markers import Marker, is_abort, note_batch
 from storage.message_rules import Prepared, apply_rules
+from storage.placeholders import placeholder
 from storage.producers import AppendedBatch
 from storage.recovery import load_log
+from storage.replay_limit import BYTES_PER_BATCH, Replay
+from storage.replaying import Replayer, Unreplayed
 from storage.retention import (
     NO_HOLD,
     Hold,
@@ -74,8 +88,8 @@ from storage.retention import (
 from storage.segment import Segment
 from storage.segments import Segments, age_ms_max, must_roll
 from storage.skipped_offsets import load_skipped
-from storage.slices import LogSlice
-from storage.snapshots import INTERVAL_BYTES, ProducerSnapshots, replay_segment
+from storage.slices import FRESH_MS, LogSlice
+from storage.snapshots import INTERVAL_BYTES, ProducerSnapshots
 from storage.transaction_index import AbortedTransaction
 from storage.validation import check_replicated, marker_of, validate_batch
 from storage.vfs import Buffer, Vfs
@@ -84,6 +98,9 @@ from storage.write_queue import WriteQueue
 __all__ = ["Append", "Log", "LogConfig", "LogSlice", "TimestampType"]
 
 logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 
 
 @dataclass(slots=True)
@@ -131,8 +148,8 @@ class Log:
         was full, so that the log has dropped its unwritten batches."""
         self.key = LogKey(directory.directory_id, topic_id, partition)
         self._name = f"{topic}-{partition}"
-        self._clock = clock
-        self._vfs = vfs
+        self.clock = clock
+        self.vfs = vfs
         self._checkpoints = checkpoints
         self._health = LogHealth(directory, self._name)
         loaded = load_log(
@@ -142,23 +159,22 @@ class Log:
             config=config,
             directory=directory,
             checkpoints=checkpoints,
-            timestamp_ms=clock.timestamp_ms(),
+            clock=clock,
         )
         self.log_start_offset = loaded.log_start_offset
         self.log_end_offset = loaded.segments[-1].next_offset
         self.writes = WriteQueue(
             self.log_end_offset, on_names_changed=self._names_changed, fail=self._write_failed
         )
-        self._segments = Segments(vfs, folder, loaded.segments, self.writes)
-        if not self._segments.active.sealed:  # the first append must not read the disk
-            self._segments.active.load_first_timestamp()
+        self._segments = Segments(
+            vfs, folder, loaded.segments, self.writes, directory.open_segments
+        )
+        self._segments.active.load_first_timestamp()  # the event loop must not read the disk for it
         self._durability = Durability(
             vfs, folder, self.key, checkpoints, loaded.recovery_point, loaded.index_point
         )
         self.epochs = loaded.epochs
         self.producers = loaded.producers
-        self.skipped = load_skipped(loaded.segments, loaded.producers)
-        """The recent offsets that do not count as the lag of a group."""
         self.scanned_bytes = loaded.scanned_bytes
         self._snapshots = ProducerSnapshots(checkpoints, self.key)
         # A snapshot that recovery did not believe must not be believed later, when the recovery
@@ -171,14 +187,29 @@ class Log:
             and noted.log_start_offset < self._segments.base_offsets[0]
         )
         """Whether somebody removed its first segments while the broker was stopped."""
-        if loaded.scanned_bytes:
-            self._snapshots.take(self.producers, self.log_end_offset)
+        self.lost_its_end = loaded.lost_its_end
+        """Whether the start cut off bytes that no crash explains, and whose offsets are unknown."""
+        self.cut_files = loaded.cut_files
+        self._unconfirmed_epoch = loaded.unconfirmed_epoch
+        self._repairs = 0
+        # Two times, each with the log end at that time, for `LogSlice.is_fresh`.
+        self._appends = self._earlier_appends = clock.now_ms(), self.log_end_offset
+        self.replay = Replay(int(self.log_end_offset > loaded.index_point))
+        """What a start after a crash would have to read."""
         self.flushed_ms = clock.now_ms()
         stored = checkpoints.clean_offset(self.key) or 0
         self.clean_offset = min(max(stored, self._segments.base_offsets[0]), self.log_end_offset)
         """Compaction has seen everything below."""
+        self.deletions = Deletions(vfs, folder, self.key.encode(), clock, self.queue_change)
+        self.deletions.load(self.log_end_offset)
+        self.damage = LogDamage(self, clock, loaded.damage_files)
+        self.damage.open(loaded.unreplayed, loaded.replay_offset, loaded.suspects)
+        self.skipped = load_skipped(loaded.segments, self.producers)
+        """The recent offsets that do not count as the lag of a group."""
+        if loaded.scanned_bytes:
+            self._take_snapshot()
         self.is_rewritten = False
-        """Whether a compaction or a rewrite (reclaiming.py) is writing `*.cleaned` files."""
+        """Whether a compaction, a repair or reclaiming.py is writing `*.cleaned` files."""
         if noted and noted.log_start_offset > self.log_end_offset:
             # The tail is lost, up to before a start that deleting records had moved. Offsets will
             # be given again: another crash must not find the old start and hide their records.
@@ -199,6 +230,10 @@ class Log:
     def active_segment(self) -> Segment:
         return self._segments.active
 
+    def segment_at(self, offset: int) -> Segment:
+        """The segment that holds `offset`, or the nearest one."""
+        return self._segments.at(offset)
+
     @property
     def last_epoch(self) -> int | None:
         """The leader epoch of the last record (what an empty log remembers of one, included)."""
@@ -210,13 +245,17 @@ class Log:
 
     def configure(self, config: LogConfig) -> None:
         """Obey other settings from now on."""
-        self.config = config
+        self.config = self._segments.active.expected.config = config
         self.on_change(self)
 
     # Leader epochs
 
     def begin_epoch(self, leader_epoch: int, start_offset: int) -> None:
         """This broker leads from `start_offset`, the log end, on; records may or may not follow."""
+        entry, self._unconfirmed_epoch = self._unconfirmed_epoch, None
+        if entry and entry[0] > leader_epoch and self.epochs.entries[-1:] == (entry,):
+            self.epochs.truncate_to(entry[1])  # no leader had this epoch, so the batch is damaged
+            self.damage.suspect(entry[1], start_offset)
         self.epochs.assign(leader_epoch, start_offset)
 
     def forget_empty_epoch(self) -> None:
@@ -307,11 +346,37 @@ class Log:
             if is_empty:  # `_begin_with` may have begun the log anew
                 self.advance_log_start(min(start_offset, self.log_end_offset))
 
+    def append_placeholder(self, end_offset: int, leader_epoch: int) -> None:
+        """Cover the offsets up to `end_offset`, which are damaged at the leader, as damaged."""
+        self._health.check_usable()
+        offset, timestamp_ms = self.log_end_offset, self.clock.timestamp_ms()
+        self.epochs.truncate_to(offset)
+        newest = self.epochs.latest()
+        if not 0 < end_offset - offset <= RELATIVE_OFFSET_MAX or (
+            newest is not None and leader_epoch < newest
+        ):
+            what = f"offsets {offset} to {end_offset - 1} of leader epoch {leader_epoch}"
+            raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, f"{self._name}: {what} do not follow")
+        data = placeholder(offset, end_offset, leader_epoch)
+        header = read_header(data)
+        self._reserve_space(len(data))
+        self._take_snapshot()  # for the replay after the repair
+        if must_roll(self._segments.active, header, self.config, self.key, timestamp_ms):
+            self._roll(timestamp_ms)
+        segment = self._segments.active
+        damage = Damage(offset, end_offset, segment.size, len(data), "the leader's copy is damaged")
+        self._write(data, end_offset)
+        self._note(((0, header, None),), len(data), timestamp_ms)
+        segment.note_damage(damage)
+        unreplayed = Unreplayed(offset, end_offset, self.producers.first_open_offset())
+        self.damage.note_unreplayed([unreplayed], is_local=False)
+        self._roll_empty(timestamp_ms)  # the repair then only has to continue the file
+
     def _append_checked(
         self, batches: memoryview, checked: list[tuple[int, BatchHeader, Marker | None]]
     ) -> None:
         """Write as many batches at a time as the active segment has room for."""
-        timestamp_ms = self._clock.timestamp_ms()
+        timestamp_ms = self.clock.timestamp_ms()
         config = self.config
         first = 0
         while first < len(checked):
@@ -375,7 +440,20 @@ class Log:
                     raise free_space.error() from error
                 if self.directory.writer.is_behind:
                     raise self._overloaded() from error
+                if self._is_gap_unreplayed(header):
+                    return None
             raise
+
+    def _is_gap_unreplayed(self, header: BatchHeader) -> bool:
+        """Whether the sequences that a producer has skipped may lie in unreplayed ranges."""
+        producer = self.producers.get(header.producer_id)
+        if producer is None:
+            return False
+        seen = producer.batches[-1].last_offset if producer.batches else -1
+        ranges = (one for one in self.damage.unreplayed if one.end_offset > seen)
+        last = producer.last_sequence if producer.producer_epoch == header.producer_epoch else -1
+        skipped = (header.base_sequence - last - 1) & 0x7FFFFFFF
+        return 0 < skipped <= sum(one.end_offset - one.base_offset for one in ranges)
 
     def _overloaded(self) -> ProtocolError:
         return ProtocolError(
@@ -402,7 +480,8 @@ class Log:
         sealed = self._segments.roll(timestamp_ms)
         self._names_changed()
         if sealed:
-            self._snapshots.take(self.producers, self.log_end_offset)
+            self.replay.work = 0
+            self._take_snapshot()
 
     def _roll_empty(self, timestamp_ms: int) -> None:
         """The same if no batch follows."""
@@ -417,6 +496,8 @@ class Log:
     def _write(self, data: Buffer, end_offset: int) -> None:
         """Queue whole batches for the active segment."""
         self.on_change(self)
+        if (now_ms := self.clock.now_ms()) - self._appends[0] > FRESH_MS // 2:
+            self._earlier_appends, self._appends = self._appends, (now_ms, self.log_end_offset)
         segment, writer = self._segments.active, self.directory.writer
         self.writes.append(segment.queued(self.writes), segment.size, data, end_offset)
         if writer.is_running:
@@ -429,7 +510,13 @@ class Log:
         timestamp_ms: int,
     ) -> None:
         """Take into account the batches, of `size` bytes, that were written at the log end."""
-        segments, leader_epoch = self._segments, -1
+        segments, leader_epoch, replay = self._segments, -1, self.replay
+        if not replay.work:
+            replay.since_ms = self.clock.timestamp_ms()
+        replay.work += len(batches) + size // BYTES_PER_BATCH
+        if not segments.active.size:
+            segments.active.created_ms = timestamp_ms
+        segments.active.modified_ms = timestamp_ms
         for _, header, marker in batches:
             segments.note(header, self.config.index_interval_bytes)
             if header.leader_epoch > leader_epoch:
@@ -443,8 +530,10 @@ class Log:
         self.log_end_offset = next_offset = segments.active.next_offset
         snapshots = self._snapshots
         snapshots.bytes_since += size
-        if snapshots.bytes_since > INTERVAL_BYTES and snapshots.maybe_take(
-            self.producers, next_offset
+        if (
+            snapshots.bytes_since > INTERVAL_BYTES
+            and self.damage.replay_offset is None
+            and snapshots.maybe_take(self.producers, next_offset)
         ):
             snapshots.drop_old(self.recovery_point, segments.base_offsets)
 
@@ -458,6 +547,7 @@ class Log:
         No batch reaches beyond `end_offset` (exclusive). `at_least_one`: a first batch larger than
         `max_bytes` is returned whole. None: nothing to read there.
         OFFSET_OUT_OF_RANGE: outside [log_start_offset, log_end_offset].
+        NotRepaired: `offset` is damaged. A slice ends before a damaged range.
         """
         self._health.check_readable()
         log_end_offset = self.log_end_offset
@@ -469,8 +559,33 @@ class Log:
             )
         if offset >= end_offset or offset == log_end_offset:
             return None
+        damage = self.damage
+        if damage.uncertain_offset is not None and offset < damage.uncertain_offset:
+            end_offset = min(end_offset, damage.uncertain_offset)
+        found = self._look_up(
+            self._segments.find_slice, offset, max_bytes, end_offset, at_least_one
+        )
+        if found is not None:
+            for first, end in damage.reported:
+                if first < found.end_offset and offset < end:
+                    raise damage.error(f"offsets {first} to {end - 1} are being examined")
+            if damage.loop is None:
+                damage.note_loop()
+            found.origin, found.epochs = damage, self.epochs.entries
+            if found.base_offset >= self._appends[1]:
+                found.appended_ms = self._appends[0]
+            elif found.base_offset >= self._earlier_appends[1]:
+                found.appended_ms = self._earlier_appends[0]
+        return found
+
+    def _look_up(self, find: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
         try:
-            return self._segments.find_slice(offset, max_bytes, end_offset, at_least_one)
+            return find(*arguments)
+        except KnownDamage as known:
+            raise self.damage.error(known, known.damage) from None
+        except Suspicion as suspicion:
+            self.damage.suspect_look_up(suspicion.offset)
+            raise self.damage.error(suspicion) from None
         except (DecodeError, OSError) as error:
             self._health.read_failed(error)
 
@@ -491,12 +606,10 @@ class Log:
         None when there is none in [`start_offset`, `end_offset`).
         """
         self._health.check_readable()
-        try:
-            return search.find_timestamp(
-                self.segments, timestamp_ms, max(start_offset, self.log_start_offset), end_offset
-            )
-        except (DecodeError, OSError) as error:
-            self._health.read_failed(error)
+        self.directory.open_segments.trim()
+        find = partial(search.find_timestamp, self.segments, is_exact=self.damage.wait_ms > 0)
+        start_offset = max(start_offset, self.log_start_offset)
+        return self._look_up(find, timestamp_ms, start_offset, end_offset)
 
     def max_timestamp_offset(self, end_offset: int) -> tuple[int, int, int] | None:
         """(timestamp, offset, leader epoch) of the first record with the largest timestamp.
@@ -504,23 +617,27 @@ class Log:
         None when no record below `end_offset` (exclusive) has one.
         """
         self._health.check_readable()
-        try:
-            return search.find_max_timestamp(self.segments, self.log_start_offset, end_offset)
-        except (DecodeError, OSError) as error:
-            self._health.read_failed(error)
+        find = partial(search.find_max_timestamp, self.segments, is_exact=self.damage.wait_ms > 0)
+        return self._look_up(find, self.log_start_offset, end_offset)
 
     def aborted_transactions(self, offset: int, end_offset: int) -> list[AbortedTransaction]:
         """Those that have records in [offset, end_offset), for readers of committed records."""
         self._health.check_readable()
+        self.damage.check_certain(end_offset)
+        segments = self._segments.all_from(offset)
         try:
-            return search.find_aborted(self._segments.all_from(offset), offset, end_offset)
-        except (DecodeError, OSError) as error:
-            self._health.read_failed(error)
+            return search.find_aborted(segments, offset, end_offset)
+        except DecodeError as error:
+            unchecked = next(one for one in segments if not one.transactions.is_checked)
+            self.damage.rebuild_transactions(unchecked)
+            raise self.damage.error(error) from None
+        except OSError as error:
+            self._health.disk_failed(error)
 
     # Truncating
 
     def truncate_to(self, offset: int) -> None:
-        """Drop everything from `offset` on; a batch that holds it goes whole. Above: no change."""
+        """Drop everything from `offset` on; a batch or damaged range that holds it goes whole."""
         if offset >= self.log_end_offset:
             return
         if offset <= self._segments.base_offsets[0]:
@@ -557,7 +674,7 @@ class Log:
         self._lower_recovery_point(
             min(self._segments.base_offsets[0], offset), durably=True, start_stays=start_stays
         )
-        self._segments.begin_anew(offset, self._clock.timestamp_ms(), self._unlink_ms)
+        self._segments.begin_anew(offset, self.clock.timestamp_ms(), self._unlink_ms)
         self.log_start_offset = offset
         self.epochs.clear()
         self._truncated(offset)
@@ -598,24 +715,31 @@ class Log:
             self.note_clean_offset(log_end_offset)
         self.epochs.truncate_to(log_end_offset)
         self.skipped.truncate_to(log_end_offset)
+        self._appends = self._earlier_appends = self.clock.now_ms(), log_end_offset
         self._rebuild_producers()
+        self.damage.refresh()
+        self.ask_for_snapshot()
 
     def _rebuild_producers(self) -> None:
         """Make the producer state of what is left: a snapshot and the batches after it."""
         if not len(self.producers):
             return
-        start, self.producers = self._snapshots.latest(
-            self._segments.base_offsets[0], self.log_end_offset
-        )
-        seen_ms = self._clock.timestamp_ms()
+        replayer = self.replayer_at(self.log_end_offset)
+        start, self.producers = replayer.offset, replayer.producers
         try:
             for segment in self.segments:
-                replay_segment(self.producers, segment, start, seen_ms)
+                replayer.replay_segment(segment)
                 if segment.next_offset <= self.recovery_point and start < segment.next_offset:
                     segment.drop_files()
         except (DecodeError, OSError) as error:
             self._health.stop(f"its producers could not be read after a truncation: {error}")
             self._health.read_failed(error)
+        self.damage.note_unreplayed(replayer.unreplayed)
+
+    def replayer_at(self, offset: int) -> Replayer:
+        """Return a replayer with the newest producer snapshot at or below `offset`."""
+        first, last = self._segments.base_offsets[0], min(offset, self.log_end_offset)
+        return Replayer(*self._snapshots.latest(first, last), self.clock.timestamp_ms())
 
     # Retention
 
@@ -636,28 +760,43 @@ class Log:
     def time_of(self, segment: Segment, timestamp: int | None) -> int | None:
         """The time on this node's clock from which a record of `segment` with `timestamp` ages.
 
-        A record without a timestamp is as old as its segment. None: that age is unknown.
+        A record without a timestamp is as old as the last write to its segment, if that is known.
         """
         if timestamp is None or timestamp < 0:
-            return segment.created_ms
+            return segment.modified_ms
         if self.config.timestamp_type is TimestampType.LOG_APPEND_TIME:
             return timestamp
-        return node_timestamp_ms(self._clock, timestamp)
+        return node_timestamp_ms(self.clock, timestamp)
+
+    def _newest_ms(self, segment: Segment) -> int | None:
+        newest_ms = self.time_of(segment, segment.max_timestamp)
+        if segment.has_unindexed_damage and newest_ms is not None:
+            return max(newest_ms, segment.modified_ms or 0)
+        return newest_ms
 
     def roll_if_old(self) -> None:
-        """Begin a new segment if the active one is too old for a record of the current time."""
+        """Begin a new segment if the active one is too old, although no batch arrives.
+
+        `segment.ms` counts from the arrival of the first batch, if this process saw it. Otherwise
+        a producer of old timestamps would get a new segment with each call.
+        """
         self._health.check_usable()
-        active, timestamp_ms = self._segments.active, self._clock.timestamp_ms()
-        first_ms = self.time_of(active, active.load_first_timestamp())
-        limit_ms = age_ms_max(active, self.config, self.key)
-        if active.size and first_ms is not None and timestamp_ms - first_ms > limit_ms:
+        active, timestamp_ms = self._segments.active, self.clock.timestamp_ms()
+        times = self.time_of(active, active.first_timestamp), active.created_ms, active.modified_ms
+        first_ms = min((one for one in times if one is not None), default=timestamp_ms)
+        arrived_ms = first_ms if active.created_ms is None else active.created_ms
+        config = self.config
+        if active.size and (
+            timestamp_ms - arrived_ms > age_ms_max(active, config, self.key)
+            or (config.compacts and timestamp_ms - first_ms > config.max_compaction_lag_ms)
+        ):
             self._roll_empty(timestamp_ms)
 
     def seal(self, segment: Segment) -> None:
         """Begin a new segment if `segment` is the active one."""
         self._health.check_usable()
         if segment is self._segments.active:
-            self._roll_empty(self._clock.timestamp_ms())
+            self._roll_empty(self.clock.timestamp_ms())
 
     def delete_old_segments(
         self, timestamp_ms: int, high_watermark: int, hold: Hold = NO_HOLD
@@ -668,8 +807,7 @@ class Log:
         """
         self._health.check_usable()
         ages = [
-            SegmentAge(one.size, one.next_offset, self.time_of(one, one.max_timestamp))
-            for one in self.segments
+            SegmentAge(one.size, one.next_offset, self._newest_ms(one)) for one in self.segments
         ]
         count = decide_deletable(
             ages,
@@ -703,16 +841,18 @@ class Log:
         self._names_changed()
         self.advance_log_start(max(self.log_start_offset, self._segments.base_offsets[0]))
         self._submit()
+        self.damage.refresh()
         return count
 
     def expire_producers(self, timestamp_ms: int, expiration_ms: int) -> None:
         """Forget producers that were not seen for `expiration_ms`, unless in a transaction."""
-        self.producers.expire(timestamp_ms, expiration_ms)
+        if self.producers.expire(timestamp_ms, expiration_ms):
+            self.ask_for_snapshot()
 
     @property
     def _unlink_ms(self) -> int:
         """From when on files that leave the log may be unlinked (`file.delete.delay.ms`)."""
-        return self._clock.now_ms() + self.config.file_delete_delay_ms
+        return self.clock.now_ms() + self.config.file_delete_delay_ms
 
     @property
     def has_removed_files(self) -> bool:
@@ -725,6 +865,10 @@ class Log:
 
     # Compaction
 
+    @property
+    def compacted(self) -> Compacted:
+        return Compacted(self.clean_offset, self.deletions.removed.end_offset)
+
     def note_clean_offset(self, offset: int) -> None:
         """A compaction pass has seen everything below `offset` (exclusive), and nothing above."""
         self.clean_offset = offset
@@ -736,7 +880,7 @@ class Log:
         Blocks. KAFKA_STORAGE_ERROR: the disk.
         """
         cleaned = Segment(
-            self._vfs,
+            self.vfs,
             self.folder,
             sources[0].base_offset,
             size=size,
@@ -763,7 +907,30 @@ class Log:
             return False
         self._names_changed()
         self._submit()
+        self.damage.refresh()
         return True
+
+    # Repairing (repair.py)
+
+    @property
+    def rewrites(self) -> int:
+        """Rises with every truncation and every repair."""
+        return self.truncations + self._repairs
+
+    def replace_file(self, segment: Segment, copy: Segment, path: str) -> None:
+        """See `Segments.replace_file`."""
+        self._health.check_usable()
+        self._segments.replace_file(segment, copy, path)
+        self._names_changed()
+        self._submit()
+
+    def note_repaired(self, other_epochs: Sequence[BatchHeader]) -> None:
+        """Batches have replaced damage. The given ones contradict the known leader epochs."""
+        self._repairs += 1
+        self._segments.forget_boundaries()
+        for header in other_epochs:
+            self.epochs.correct(header.leader_epoch, header.base_offset, header.next_offset)
+        self.on_change(self)
 
     # Writing
 
@@ -771,6 +938,11 @@ class Log:
     def written_end_offset(self) -> int:
         """The files have all records below this offset."""
         return self.writes.written_end_offset
+
+    def queue_change(self, step: Callable[[], object]) -> None:
+        """Queue a change of the files that may be repeated."""
+        self.writes.add(step, may_repeat=True)
+        self._submit()
 
     def write_queued(self) -> None:
         """Run the queue now, in this thread. Blocks. KAFKA_STORAGE_ERROR if something is left."""
@@ -822,6 +994,28 @@ class Log:
         """Sync everything up to the log end and move the recovery point there. Blocks."""
         self._flush(everything=True)
 
+    def _take_snapshot(self, encoded: bytes | None = None) -> None:
+        if self.damage.replay_offset is None:  # otherwise the older ones have to stay
+            self._snapshots.take(self.producers, self.log_end_offset, encoded)
+
+    def ask_for_snapshot(self) -> None:
+        self.replay = Replay(self.replay.work + 1)
+        self.on_change(self)
+
+    def take_recovery_snapshot(self, producers: bytes | None = None) -> Callable[[], None]:
+        """Let a start after a crash begin at the present log end (replay_limit.py).
+
+        `producers` is their encoded state. Returns the part of the work that blocks.
+        """
+        active, end_offset = self._segments.active, self.log_end_offset
+        self._take_snapshot(producers)
+        self.replay.work = 0
+        if self._durability.index_point >= end_offset:
+            return lambda: None
+        active.index_newest()
+        save = partial(self._durability.save_indexes, active, end_offset, self.truncations)
+        return partial(self._flush, everything=True, then=save)
+
     def flush_sealed(self) -> None:
         """Sync all but the active segment. Blocks."""
         self._flush(everything=False)
@@ -833,10 +1027,14 @@ class Log:
             return True
         return any(segment.dirty for segment in self._segments.rolled())
 
-    def _flush(self, *, everything: bool, closing: bool = False) -> None:
+    def _flush(
+        self, *, everything: bool, closing: bool = False, then: Callable[[], None] | None = None
+    ) -> None:
         self._health.check_usable()
         try:
             self._durability.flush(self, everything=everything, closing=closing)
+            if then is not None:
+                then()
         except OSError as error:
             if isinstance(error, IndexesNotSaved) or error.errno in NO_DESCRIPTOR:
                 self._health.disk_failed(error)
@@ -846,8 +1044,12 @@ class Log:
             self.directory.fail(error)
             self._health.disk_failed(error)
         if everything:
-            self.flushed_ms = self._clock.now_ms()
+            self.flushed_ms = self.clock.now_ms()
         self.on_change(self)
+
+    def commit_checkpoints(self) -> None:
+        """Make what is noted durable. Blocks. Raises OSError."""
+        self._checkpoints.commit()
 
     def note_checkpoint(self) -> None:
         """Hand the recovery point, the log's start and the epochs over to the checkpoints."""
@@ -858,9 +1060,18 @@ class Log:
         """Flush, note what a clean start needs, and accept no more appends. Blocks."""
         if self._health.fault is None:
             self._flush(everything=True, closing=True)
-            self._snapshots.take(self.producers, self.log_end_offset)
+            self._take_snapshot()
             self.note_checkpoint()
             self.abandon("it is closed")
+
+    def close_surplus_files(self) -> None:
+        """For work that reads one segment after the other."""
+        if self.damage.is_opening:
+            for segment in self._segments.rolled():
+                if segment.open_file is not None:
+                    segment.sync_and_close()
+        else:
+            self.directory.open_segments.trim()
 
     def release_cold(self) -> None:
         """Close the files of sealed segments that nobody has read since the last call."""
@@ -881,7 +1092,7 @@ class Log:
         The copy takes over what batches do not say: epochs without records, and producers whose
         batches are gone. Until `note_moved` it counts no more as synced than `log` did.
         """
-        self.config = log.config
+        self.config = self._segments.active.expected.config = log.config
         self.epochs.clear()
         for leader_epoch, start_offset in log.epochs.entries:
             self.epochs.assign(leader_epoch, start_offset)
@@ -910,13 +1121,24 @@ class Log:
         self._health.stop(reason)
         self.writes.stop()
         self.on_written = lambda _: None
+        self.deletions.queue = lambda _: None
+        self.damage.close()
         self._segments.abandon()
 
+    def check_readable(self) -> None:
+        """KAFKA_STORAGE_ERROR if the log is offline."""
+        self._health.check_readable()
+
     def fail_damaged(self, error: DecodeError) -> None:
-        """A compaction found that the log does not hold what it should."""
-        with contextlib.suppress(ProtocolError):
-            self._health.read_failed(error)
+        """Take the log offline, unless the error names the offsets that are wrong."""
+        if isinstance(error, Suspicion):
+            self.damage.suspect_look_up(error.offset)
+        elif not isinstance(error, KnownDamage):
+            with contextlib.suppress(ProtocolError):
+                self._health.read_failed(error)
 
     def fail_reading(self, error: OSError) -> NoReturn:
-        """The disk did not return what a slice of this log holds: KAFKA_STORAGE_ERROR."""
+        """The disk did not return what a slice holds: NotRepaired or KAFKA_STORAGE_ERROR."""
+        if isinstance(error, DamagedBatch):
+            raise self.damage.error(error) from error
         self._health.disk_failed(error)

@@ -5,7 +5,8 @@
 | disk or quota full | the request fails; the directory accepts no appends until there is room |
 | no file descriptor or kernel memory left | the request fails |
 | any other disk error | the whole directory goes offline |
-| damaged data | only this log goes offline |
+| damaged batches, a few unreadable sectors | only those offsets fail (damage.py) |
+| files of the log are removed | only this log goes offline |
 
 Clients receive all of them as KAFKA_STORAGE_ERROR.
 """

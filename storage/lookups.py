@@ -31,7 +31,7 @@ Waiters: TypeAlias = dict[Callable[[], object], None]
 
 
 class NotDownloaded(ProtocolError):
-    """A look-up needs something from the archive. Clients retry after this error.
+    """A look-up needs something from the archive, or a repair. Clients retry after this error.
 
     Whoever adds a function to `waiters` is called once, when another attempt is worthwhile.
     `wait_ms` is how long to wait for that before reporting the error. It is 0 if the archive is
@@ -75,10 +75,11 @@ class _LookUp(threading.local):
 _running: Final = _LookUp()
 
 
-async def when_cached(look_up: Callable[[], T]) -> T:
+async def when_cached(look_up: Callable[[], T], wait_ms_max: int | None = None) -> T:
     """Return the result of `look_up`, which may run several times.
 
     Other tasks run between the calls, but not between the last call and the return.
+    `wait_ms_max` shortens each wait for the archive or a repair.
     """
     outcomes: dict[Hashable, Any] = {}
     loads = 0
@@ -95,6 +96,8 @@ async def when_cached(look_up: Callable[[], T]) -> T:
                 break  # the look-up meets the same error, and handles it
         except NotDownloaded as missing:
             loads += 1
+            if wait_ms_max is not None:
+                missing.wait_ms = min(missing.wait_ms, wait_ms_max)
             if not (missing.wait_ms and await missing.wait()):
                 raise
         except _NotComputed as missing:

@@ -47,6 +47,7 @@ from storage.log import Log
 from storage.marks import MarkState
 from storage.moving import MovingLogs
 from storage.open_logs import OpenLogs, RetiredFolders
+from storage.recovery import note_unclean_logs
 from storage.retention import Hold
 from storage.unused_folders import UnusedFolders, close_log
 from storage.vfs import OpenMode, Vfs
@@ -87,6 +88,8 @@ class LogManager:
         """Logs are opened and put aside by a thread, while the event loop renames unused
         folders: a folder that is being made, or has just gone, is not unused."""
         self._closed = False
+        for directory in self.directories:
+            directory.open_segments.limit(vfs.files_max() // len(self.directories))
         self.housekeeping = Housekeeping(
             self._logs,
             self._retired,
@@ -102,6 +105,8 @@ class LogManager:
         for path in self.moving.settle():
             self._retired.add(clock.now_ms(), path)
         self._retire_leftovers()
+        for directory in self.directories:
+            note_unclean_logs(vfs, directory)
         self.unused = UnusedFolders(
             self.directories,
             folders=self._folders,
@@ -187,6 +192,10 @@ class LogManager:
         """The bad states of the log directories."""
         yield from self.unused.problems()
         yield from self._diverged.problems()
+
+    def scrub_files(self, directory: LogDirectory) -> list[str]:
+        """See `Directories.scrub`."""
+        return self._directories.scrub(directory)
 
     def disk_space(self, directory: LogDirectory) -> tuple[int, int]:
         """(size, free bytes) of a directory's disk. Blocks. OSError: the disk."""

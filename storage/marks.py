@@ -21,6 +21,8 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Callable
+from contextlib import closing
 from dataclasses import dataclass
 from enum import Enum
 
@@ -29,7 +31,7 @@ from ottla.core.identifiers import Uuid, uuid_from_text, uuid_text
 from storage import names
 from storage.directory import StopState
 from storage.errors import DISK_FULL, NewerFormat
-from storage.vfs import OpenMode, Vfs, read_file, replace_file
+from storage.vfs import OpenMode, Vfs, read_file, read_uncached, replace_file
 
 FORMAT_VERSION = 1
 PARTITION_METADATA_VERSION = 0
@@ -74,13 +76,54 @@ def read_meta(vfs: Vfs, directory: str) -> MetaProperties | None:
 
 
 def write_meta(vfs: Vfs, directory: str, meta: MetaProperties) -> None:
+    replace_file(vfs, os.path.join(directory, names.META_PROPERTIES), meta_text(meta))
+
+
+def meta_text(meta: MetaProperties) -> bytes:
     values = {
         "version": str(FORMAT_VERSION),
         "cluster.id": meta.cluster_id,
         "node.id": str(meta.node_id),
         "directory.id": uuid_text(meta.directory_id),
     }
-    replace_file(vfs, os.path.join(directory, names.META_PROPERTIES), _lines(values))
+    return _lines(values)
+
+
+def is_foreign(vfs: Vfs, directory: str, directory_id: Uuid) -> bool:
+    """Whether the directory was removed, or another one has its path.
+
+    An id that differs in a few bytes is damaged. That of another directory differs in nearly all.
+    """
+    try:
+        values = _parse(read_file(vfs, os.path.join(directory, names.META_PROPERTIES)))
+        found = uuid_from_text(values.get("directory.id", ""))
+    except FileNotFoundError:
+        return True
+    except ValueError:
+        return False
+    return sum(a != b for a, b in zip(found, directory_id, strict=True)) > len(found) // 2
+
+
+def repair(vfs: Vfs, path: str, content: bytes, is_ours: Callable[[], bool] = lambda: True) -> bool:
+    """If the file on the disk lacks a value of `content`, write `content` and return True.
+
+    `is_ours` is asked while the file is open, and the write goes to that open file. So it never
+    reaches another file that has taken the path. A missing file stays missing.
+    """
+    equals = ":" if path.endswith(names.PARTITION_METADATA) else "="
+    try:
+        file = vfs.open(path, OpenMode.WRITE)
+    except FileNotFoundError:
+        return False
+    with closing(file):
+        found = _parse(read_uncached(file, file.size(), 0), equals)
+        if _parse(content, equals).items() <= found.items() or not is_ours():
+            return False
+        if file.pwrite(content, 0) != len(content):
+            raise OSError(errno.ENOSPC, "the file was only partly written", path)
+        file.truncate(len(content))
+        file.fsync()
+    return True
 
 
 class MarkState(Enum):
@@ -133,8 +176,10 @@ def _read_mark(vfs: Vfs, directory: str) -> dict[str, str]:
 
 def write_mark(
     vfs: Vfs, directory: str, state: MarkState, broker_epoch: int, checkpoints_id: str = ""
-) -> None:
-    """Write the mark durably. This works even on a full disk if the directory has a mark."""
+) -> bytes:
+    """Write the mark durably, and return its content.
+
+    This works even on a full disk if the directory has a mark."""
     path = os.path.join(directory, names.STOP_MARK)
     values = {
         "version": str(FORMAT_VERSION),
@@ -151,6 +196,7 @@ def write_mark(
         if error.errno not in DISK_FULL or not vfs.exists(path):
             raise
         _write_over(vfs, path, data)
+    return data
 
 
 def read_partition_metadata(vfs: Vfs, folder: str) -> Uuid | None:

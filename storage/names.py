@@ -10,16 +10,21 @@ TOPIC-PARTITION.HEX-diverged/        a log with committed records that its leade
     00000000000000000042.index       offset index
     00000000000000000042.timeindex   time index
     00000000000000000042.txnindex    aborted transactions; missing if there are none
+    00000000000000000042.txnsum      their checksum (not in Kafka, like the next two lines)
+    *.damage, *.replay               where a start has to read (damage.py)
+    *.torn, *.cut, *.given-up        bytes that left the log (cut_files.py)
     *.deleted                        a removed file, until it is unlinked
     *.cleaned                        a file that compaction is writing
     *.swap                           a finished file of compaction that is about to replace others
     partition.metadata               the topic id
+    unclean                          the log was not opened since an unclean stop
     moving                           the progress of a copy that is to replace a log
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 from ottla.core.identifiers import Uuid
 
@@ -28,11 +33,20 @@ INDEX_SUFFIX = ".index"
 TIME_INDEX_SUFFIX = ".timeindex"
 TRANSACTION_INDEX_SUFFIX = ".txnindex"
 INDEX_SUFFIXES = (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX)
-SEGMENT_SUFFIXES = (LOG_SUFFIX, *INDEX_SUFFIXES)
+TRANSACTION_SUM_SUFFIX = ".txnsum"
+DERIVED_SUFFIXES = (*INDEX_SUFFIXES, TRANSACTION_SUM_SUFFIX)
+SEGMENT_SUFFIXES = (LOG_SUFFIX, *DERIVED_SUFFIXES)
+DAMAGE_SUFFIX = ".damage"
+REPLAY_SUFFIX = ".replay"
+DAMAGE_SUFFIXES = (DAMAGE_SUFFIX, REPLAY_SUFFIX)
+TORN_SUFFIX = ".torn"
+CUT_SUFFIX = ".cut"
+GIVEN_UP_SUFFIX = ".given-up"
 DELETED_SUFFIX = ".deleted"
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
 TEMPORARY_SUFFIX = ".tmp"
+UNCLEAN = "unclean"
 MOVING = "moving"
 PARTITION_METADATA = "partition.metadata"
 META_PROPERTIES = "meta.properties"
@@ -60,6 +74,12 @@ def base_offset_of(file_name: str) -> int | None:
     """Return the base offset in the name of a .log file, or None for any other name."""
     match = _LOG_FILE.fullmatch(file_name)
     return int(match[1]) if match else None
+
+
+def offsets_of(file_names: Iterable[str], suffix: str) -> list[int]:
+    """Return the offsets in the names with this suffix, ascending."""
+    stems = (name.removesuffix(suffix) for name in file_names if name.endswith(suffix))
+    return sorted(int(stem) for stem in stems if stem.isdecimal())
 
 
 def folder_name(topic: str, partition: int) -> str:

@@ -15,7 +15,15 @@ from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar, cast
 from weakref import WeakValueDictionary
 
-from ottla.record.compression import Buffer, Compression, TooLarge, decompress, decompress_to_view
+from ottla.record.compression import (
+    DECOMPRESSED_BYTES_MAX,
+    Buffer,
+    Compression,
+    TooLarge,
+    decompress,
+    decompress_to_view,
+)
+from storage.memory import MIB, Use, budget
 from storage.time_slicing import FREE_STEPS, Work, current_work, pause
 from storage.vfs import NotCached, from_cache
 
@@ -30,12 +38,14 @@ UNPACKED_BYTES_MAX: Final = 128 * 1024
 """Records within both limits are decompressed on the event loop, which is cheaper than a thread."""
 UNPACKED_BATCHES_MAX: Final = 4
 """How many larger batches are decompressed in memory at a time. The others wait."""
+_USUAL_BYTES_MAX: Final = 17 * MIB
+"""Covers a decompressed batch of a topic with the default `max.message.bytes`."""
 _BYTES_PER_STEP: Final = 256
 
 readers: Final = ThreadPoolExecutor(4, "look-up")  # the threads start with the first work
 _codecs: Final = ThreadPoolExecutor(2, "codec")
 _detached: Final[set[asyncio.Task[None]]] = set()  # the loop refers to tasks only weakly
-_memory: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Semaphore]] = (
+_memory: Final[WeakValueDictionary[tuple[asyncio.AbstractEventLoop, int], asyncio.Semaphore]] = (
     WeakValueDictionary()
 )
 
@@ -58,7 +68,7 @@ class Pace:
         """Call a function that reads `size` bytes of an open file."""
         return function()
 
-    def memory(self) -> AbstractContextManager[None]:
+    def memory(self, bytes_max: int) -> AbstractContextManager[None]:
         """For as long as a large batch is in memory."""
         return contextlib.nullcontext()
 
@@ -75,7 +85,7 @@ class Pace:
         if data is not None:
             yield data
         else:
-            with self.memory():
+            with self.memory(bytes_max):
                 yield self.compute(lambda: decompress_to_view(packed, codec, bytes_max))
 
 
@@ -115,9 +125,11 @@ class _Sliced(Pace):
         return _in_thread(readers, function)
 
     @contextlib.contextmanager
-    def memory(self) -> Iterator[None]:
+    def memory(self, bytes_max: int) -> Iterator[None]:
         loop = asyncio.get_running_loop()
-        batches = _memory.setdefault(loop, asyncio.Semaphore(UNPACKED_BATCHES_MAX))
+        size = _USUAL_BYTES_MAX if bytes_max <= _USUAL_BYTES_MAX else DECOMPRESSED_BYTES_MAX
+        count = budget.count_for(Use.DECOMPRESSION, size, UNPACKED_BATCHES_MAX)
+        batches = _memory.setdefault((loop, count), asyncio.Semaphore(count))
         with contextlib.ExitStack() as undo:
 
             async def acquire() -> None:

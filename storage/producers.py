@@ -26,7 +26,7 @@ the timestamps of its records. Those may be old when a producer replays old data
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
 from operator import itemgetter
 from struct import Struct
@@ -41,6 +41,7 @@ DERIVED_KEPT = 10_000
 _SEQUENCE_MAX = 2**31 - 1
 _EPOCH_MAX = 2**15 - 1
 _NONE = -1
+_ENCODED_PER_STEP = 1_000
 
 _VERSION = 1
 _HEAD = Struct(">BI")
@@ -88,7 +89,7 @@ class Producer:
 class ProducerState:
     """The producers of one log. `check` only decides; `update` and `end_transaction` mutate."""
 
-    __slots__ = ("_decided", "_derived", "_open", "_producers")
+    __slots__ = ("_changed", "_decided", "_derived", "_open", "_producers")
 
     def __init__(self) -> None:
         self._producers: dict[int, Producer] = {}
@@ -96,6 +97,7 @@ class ProducerState:
         self._open: dict[int, int] = {}  # producer id -> first offset, ascending by offset
         # (first offset, marker offset) of transactions that ended, until the marker is committed.
         self._decided: deque[tuple[int, int]] = deque()
+        self._changed: dict[int, Producer] | None = None  # during `encode_in_steps`
 
     def __len__(self) -> int:
         return len(self._producers)
@@ -207,6 +209,8 @@ class ProducerState:
             producer.producer_epoch = header.producer_epoch
             producer.batches.clear()
         producer.seen_ms = seen_ms
+        if self._changed is not None:
+            self._changed[header.producer_id] = producer
         if header.base_sequence != _NONE:
             last_offset = header.base_offset + header.last_offset_delta
             producer.batches.append(
@@ -253,6 +257,8 @@ class ProducerState:
             producer.producer_epoch = producer_epoch
             producer.batches.clear()
         producer.seen_ms = seen_ms
+        if self._changed is not None:
+            self._changed[producer_id] = producer
         producer.coordinator_epoch = max(producer.coordinator_epoch, coordinator_epoch)
         first_offset = producer.transaction_first_offset
         if first_offset is not None:
@@ -308,29 +314,30 @@ class ProducerState:
 
     def encode(self) -> bytes:
         """Return a snapshot in the format that the module's docstring describes."""
-        out = bytearray(_HEAD.pack(_VERSION, len(self._producers)))
-        for producer_id, producer in self._producers.items():
-            first_offset = producer.transaction_first_offset
-            out += _PRODUCER.pack(
-                producer_id,
-                producer.producer_epoch,
-                producer.coordinator_epoch,
-                producer.seen_ms,
-                _NONE if first_offset is None else first_offset,
-                len(producer.batches),
-            )
-            for batch in producer.batches:
-                out += _BATCH.pack(
-                    batch.first_sequence,
-                    batch.last_sequence,
-                    batch.base_offset,
-                    batch.last_offset,
-                    batch.timestamp,
-                )
-        out += _COUNT.pack(len(self._decided))
-        for pair in self._decided:
-            out += _DECIDED.pack(*pair)
-        return bytes(out)
+        return self._snapshot(len(self._producers), [_encode(self._producers.items())])
+
+    def encode_in_steps(self) -> Generator[bytes | None]:
+        """Yield None after each short step, and at last a snapshot of the state at that moment.
+
+        The state may change between the steps. A producer that changed is written again, and its
+        later entry counts. A producer that was forgotten meanwhile may remain.
+        """
+        ids, producers, parts = [*self._producers], [*self._producers.values()], []
+        changed = self._changed = {}
+        try:
+            for start in range(0, len(ids), _ENCODED_PER_STEP):
+                if start:
+                    yield None
+                step = slice(start, start + _ENCODED_PER_STEP)
+                parts.append(_encode(zip(ids[step], producers[step], strict=True)))
+        finally:
+            self._changed = None
+        yield self._snapshot(len(ids) + len(changed), [*parts, _encode(changed.items())])
+
+    def _snapshot(self, count: int, entries: list[bytearray]) -> bytes:
+        decided = [_DECIDED.pack(*pair) for pair in self._decided]
+        head = _HEAD.pack(_VERSION, count)
+        return b"".join([head, *entries, _COUNT.pack(len(decided)), *decided])
 
     @classmethod
     def decode(cls, data: bytes) -> ProducerState:
@@ -386,6 +393,29 @@ class ProducerState:
             )
             for producer_id, producer in self._producers.items()
         }
+
+
+def _encode(producers: Iterable[tuple[int, Producer]]) -> bytearray:
+    out = bytearray()
+    for producer_id, producer in producers:
+        first_offset = producer.transaction_first_offset
+        out += _PRODUCER.pack(
+            producer_id,
+            producer.producer_epoch,
+            producer.coordinator_epoch,
+            producer.seen_ms,
+            _NONE if first_offset is None else first_offset,
+            len(producer.batches),
+        )
+        for batch in producer.batches:
+            out += _BATCH.pack(
+                batch.first_sequence,
+                batch.last_sequence,
+                batch.base_offset,
+                batch.last_offset,
+                batch.timestamp,
+            )
+    return out
 
 
 def _by_first_offset(producers: dict[int, Producer]) -> list[tuple[int, int]]:

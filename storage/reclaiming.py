@@ -55,7 +55,7 @@ def plan_rewrite(
     what it frees. Raises OSError if the disk fails, and DecodeError if the segment is damaged.
     """
     segment, retention = log.segments[0], Retention.of(log.config, hold)
-    if segment.size <= FREED_BYTES_MIN:
+    if segment.size <= FREED_BYTES_MIN or log.damage.replay_offset is not None:
         return None
     by_time = min(
         _start_by_time(log, segment, clock, retention.age_ms), high_watermark, hold.end_offset
@@ -75,7 +75,13 @@ def plan_rewrite(
         return None
     if kept_bytes > log.directory.free_space.free * 3 // 4:
         return None
-    entries = segment.transactions.entries()
+    if segment.damage and segment.damage[-1].end_offset > first.base_offset:
+        return None
+    log.damage.note_loop()
+    entries = segment.transactions.unchecked_entries()
+    if not segment.transactions.is_checked:
+        log.damage.rebuild_transactions(segment)
+        return None
     aborted = tuple(entry for entry in entries if entry.last_offset >= first.base_offset)
     return Rewrite(segment, position, start_offset, reason, aborted)
 
@@ -91,7 +97,7 @@ def _start_by_time(log: Log, segment: Segment, clock: Clock, retention_ms: int |
     if not 0 <= (segment.load_first_timestamp() or 0) < oldest_kept_ms:
         return segment.base_offset
     found = search.find_timestamp(
-        [segment], oldest_kept_ms, log.log_start_offset, segment.next_offset
+        [segment], oldest_kept_ms, log.log_start_offset, segment.next_offset, is_exact=False
     )
     return segment.base_offset if found is None else found[1]
 
@@ -100,7 +106,7 @@ def _start_by_size(log: Log, segment: Segment, retention_bytes: int | None) -> i
     """The last offset in `segment` from which on the log still has `retention_bytes`."""
     if retention_bytes is None or log.size_bytes <= retention_bytes:
         return segment.base_offset
-    return segment.boundary_before(log.size_bytes - retention_bytes, 0)[1]
+    return segment.boundary_before(log.size_bytes - retention_bytes)[1]
 
 
 def write_copy(vfs: Vfs, log: Log, rewrite: Rewrite) -> int:
@@ -119,7 +125,11 @@ def write_copy(vfs: Vfs, log: Log, rewrite: Rewrite) -> int:
     copy.size, copy.next_offset = size - rewrite.position, source.next_offset
     if copy.file.size() != copy.size:
         raise DecodeError(f"{source.path}.log is shorter than {size} bytes")
+    copy.expected = source.expected
     copy.rebuild_indexes(log.config.index_interval_bytes)
+    if copy.damage:
+        log.damage.suspect(copy.damage[0].base_offset, copy.damage[-1].end_offset)
+        raise DecodeError(copy.damage[0].reason)
     for aborted in rewrite.aborted:
         copy.transactions.append(aborted)
     copy.seal()

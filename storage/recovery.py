@@ -6,8 +6,8 @@ README.md lists the steps with their reasons ("When a log is opened"). This code
     2     `load`
     3     `_settled`
     4     `_opened_cleanly`
-    5-7   `_scan`, `_scan_tail`, `_drop`
-    8     `_check_epochs`, `_replay_batch`, `_replay_settled`
+    5-7   `_scan`, `_note_damage`, `_cut_off`, `_drop`
+    8     `_check_epochs`, `_replay_batch`
     9     `load`; `Log` makes a lowered log start durable
 
 If another program wrote the log and stopped cleanly, and Ottla opens the log for the first time, a
@@ -17,31 +17,39 @@ closes the gap.
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import os
-from collections import Counter
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
 
+from ottla.core.clock import Clock, node_timestamp_ms
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader, read_header
 from ottla.record.build import empty_batch
 from storage import names
+from storage.checked_batches import CHUNK_BYTES, Batches, Damage
 from storage.checkpoints import Checkpoints, LogKey
 from storage.compaction.swap import complete_swaps
 from storage.config import LogConfig
+from storage.cut_files import CutFile, Keeper
 from storage.directory import LogDirectory, StopState
 from storage.epochs import LeaderEpochCache
-from storage.errors import LogDamaged
+from storage.errors import DISK_FULL, LogDamaged
+from storage.log_tail import complete_batches, is_torn
 from storage.producers import ProducerState
-from storage.scan import scan_batches, walk_headers
-from storage.segment import Segment
-from storage.snapshots import ProducerSnapshots, replay_batch, replay_segment
+from storage.replaying import Replayer, Unreplayed
+from storage.scan import read_pages
+from storage.segment import Expected, Segment
+from storage.snapshots import ProducerSnapshots
 from storage.transaction_index import refuse_newer
 from storage.vfs import OpenMode, Vfs, VfsFile
 
 _log = logging.getLogger(__name__)
 
-_REWRITE_CHUNK = 1 << 20
+_OPEN_SEGMENTS_MAX = 4
+_REPORT_INTERVAL_MS = 2_000
+_NEVER = 2**63
 _LEFTOVERS = (names.DELETED_SUFFIX, names.TEMPORARY_SUFFIX, names.CLEANED_SUFFIX)
 
 
@@ -55,7 +63,17 @@ class LoadedLog:
     index_point: int
     epochs: LeaderEpochCache
     producers: ProducerState
+    cut_files: list[CutFile]
+    damage_files: list[str]
     scanned_bytes: int = 0
+    lost_its_end: bool = False
+    unreplayed: list[Unreplayed] = field(default_factory=list)
+    replay_offset: int | None = None
+    """If set, producers and aborted transactions are still to be derived from this offset on."""
+    suspects: list[int] = field(default_factory=list)
+    """Offsets whose batches are still to be examined."""
+    unconfirmed_epoch: tuple[int, int] | None = None
+    """An entry of the leader epochs that only the last batch supports."""
 
 
 def load_log(
@@ -66,14 +84,31 @@ def load_log(
     config: LogConfig,
     directory: LogDirectory,
     checkpoints: Checkpoints,
-    timestamp_ms: int,
+    clock: Clock,
 ) -> LoadedLog:
     """Open the log in `folder`. Blocks for as long as the scan takes.
 
-    Raises KAFKA_STORAGE_ERROR if data below the recovery point is missing or damaged. Raises
+    Raises KAFKA_STORAGE_ERROR if the log ends below its recovery point. Raises
     NewerFormat if a newer release wrote a file, and OSError if the disk fails.
     """
-    return _Loader(vfs, folder, key, config, directory, checkpoints, timestamp_ms).load()
+    loaded = _Loader(vfs, folder, key, config, directory, checkpoints, clock).load()
+    if vfs.exists(unclean := os.path.join(folder, names.UNCLEAN)):
+        vfs.unlink(unclean)
+    return loaded
+
+
+def note_unclean_logs(vfs: Vfs, directory: LogDirectory) -> None:
+    """Mark each log of a directory after an unclean stop, before any is opened. Blocks.
+
+    If this process crashes before it has opened a log, the next one would take that log's lost
+    writes for damage. No sync is needed: another power cut is another unclean stop.
+    """
+    if directory.stop_state is StopState.UNCLEAN and directory.last_broker_epoch is not None:
+        with contextlib.suppress(OSError):
+            for name in vfs.listdir(directory.path):
+                if names.parse_folder(name) or names.parse_kept(name):
+                    with contextlib.suppress(NotADirectoryError):
+                        vfs.open(os.path.join(directory.path, name, names.UNCLEAN), OpenMode.CREATE)
 
 
 class _Loader:
@@ -85,7 +120,7 @@ class _Loader:
         config: LogConfig,
         directory: LogDirectory,
         checkpoints: Checkpoints,
-        timestamp_ms: int,
+        clock: Clock,
     ) -> None:
         self._vfs = vfs
         self._folder = folder
@@ -96,11 +131,25 @@ class _Loader:
         # Even if the recovery points are lost, a clean mark proves that all data was synced.
         self._all_synced = self._clean and directory.checkpoints_lost
         self._checkpoints = checkpoints
-        self._timestamp_ms = timestamp_ms
+        self._clock = clock
+        self._timestamp_ms = clock.timestamp_ms()
+        self._report_ms = clock.now_ms() + _REPORT_INTERVAL_MS
+        self._open: list[Segment] = []
         self._segments: list[Segment] = []
         self._epochs = LeaderEpochCache()
-        self._producers = ProducerState()
-        self._producers_from = 0  # the producer state covers everything below this offset
+        self._replayer = Replayer(_NEVER, ProducerState(), self._timestamp_ms)
+        self._expected = Expected(config)  # the leader epochs follow when they are checked
+        self._found = vfs.listdir(folder)
+        self._keeper = Keeper(vfs, folder, self._timestamp_ms, self._found)
+        self._may_lack_writes = directory.stop_state is StopState.UNCLEAN or (
+            names.UNCLEAN in self._found and not self._clean
+        )
+        # Without recovery points, what looks unsynced may be old.
+        is_unsure = self._may_lack_writes and directory.checkpoints_lost
+        self._unsynced_suffix = names.CUT_SUFFIX if is_unsure else names.TORN_SUFFIX
+        self._lost_its_end = False
+        self._suspects = names.offsets_of(self._found, names.DAMAGE_SUFFIX)
+        self._unconfirmed_epoch: tuple[int, int] | None = None
         self._recovery_point = 0
         self._index_point = 0
         self._scanned_bytes = 0
@@ -109,17 +158,27 @@ class _Loader:
         self._foreign = False
         # Without recovery points the scan covers old data, which had any cleanup.policy.
         self._may_be_compacted = config.compacts or directory.checkpoints_lost
-        self._transactions_damaged = False
 
     def load(self) -> LoadedLog:
         bases = self._remove_leftovers()
         checkpoint = self._checkpoints.log(self._key)
         log_start_offset = checkpoint.log_start_offset if checkpoint else 0
+        damage_files = [name for name in self._found if name.endswith(names.DAMAGE_SUFFIXES)]
         if not bases:
             if checkpoint and checkpoint.recovery_point > log_start_offset:
                 raise self._damaged("has no segments", checkpoint.recovery_point)
             segment = Segment.create(self._vfs, self._folder, log_start_offset, self._timestamp_ms)
-            return LoadedLog([segment], log_start_offset, 0, 0, self._epochs, self._producers)
+            segment.expected = Expected(self._config, self._epochs)
+            return LoadedLog(
+                [segment],
+                log_start_offset,
+                0,
+                0,
+                self._epochs,
+                ProducerState(),
+                self._keeper.files,
+                damage_files,
+            )
         first = bases[0]
         self._foreign = checkpoint is None and self._clean and not self._all_synced
         self._recovery_point = max(first, checkpoint.recovery_point if checkpoint else first)
@@ -133,15 +192,18 @@ class _Loader:
         # also holds for one at the start of an emptied log, which lies above the stored point.
         trusted = checkpoint.recovery_point if checkpoint else -1
         snapshots = ProducerSnapshots(self._checkpoints, self._key)
-        self._producers_from, self._producers = snapshots.latest(first, trusted)
+        provisional = names.offsets_of(damage_files, names.REPLAY_SUFFIX)
+        if not provisional:
+            self._replayer = Replayer(*snapshots.latest(first, trusted), self._timestamp_ms)
         self._load_segments(bases)
-        if self._transactions_damaged:
-            self._rebuild_transactions()
+        # A missing segment has taken its aborted transactions along.
+        provisional += (d.base_offset for one in self._segments for d in one.damage if not d.size)
         log_end_offset = self._segments[-1].next_offset
         if log_end_offset < self._recovery_point:
             raise self._damaged(f"ends at offset {log_end_offset}", self._recovery_point)
         log_start_offset = min(max(log_start_offset, first), log_end_offset)
-        self._check_epochs(log_end_offset)
+        self._check_epochs(log_start_offset, log_end_offset)
+        self._expected.epochs = self._epochs
         self._epochs.forget_below(log_start_offset)
         for segment in self._segments[:-1]:
             segment.drop_files()  # three each; a broker has thousands of segments
@@ -153,13 +215,20 @@ class _Loader:
             checkpoint.recovery_point if checkpoint else 0,
             self._index_point,
             self._epochs,
-            self._producers,
-            self._scanned_bytes,
+            self._replayer.producers,
+            self._keeper.files,
+            damage_files,
+            scanned_bytes=self._scanned_bytes,
+            lost_its_end=self._lost_its_end,
+            unreplayed=self._replayer.unreplayed,
+            replay_offset=min(*provisional, self._recovery_point) if provisional else None,
+            suspects=self._suspects,
+            unconfirmed_epoch=self._unconfirmed_epoch,
         )
 
     def _remove_leftovers(self) -> list[int]:
         """Remove leftover files. Returns the base offsets of the segments, ascending."""
-        found = self._vfs.listdir(self._folder)
+        found = self._found
         for name in found:
             if name.endswith(names.TRANSACTION_INDEX_SUFFIX):
                 refuse_newer(self._vfs, os.path.join(self._folder, name))
@@ -171,7 +240,7 @@ class _Loader:
         kept = {names.segment_name(base) for base in bases}
         for name in found:
             stem, suffix = os.path.splitext(name)
-            orphan = suffix in names.INDEX_SUFFIXES and stem not in kept
+            orphan = suffix in names.DERIVED_SUFFIXES and stem not in kept
             if orphan or suffix in _LEFTOVERS:
                 self._vfs.unlink(os.path.join(self._folder, name))
         return sorted(bases)
@@ -181,66 +250,62 @@ class _Loader:
     def _load_segments(self, bases: list[int]) -> None:
         for number, base_offset in enumerate(bases):
             following = bases[number + 1] if number + 1 < len(bases) else None
-            path = os.path.join(self._folder, names.segment_name(base_offset) + names.LOG_SUFFIX)
-            size = self._vfs.open(path, OpenMode.READ).size()
+            size = self._file_of(base_offset).size()
             if following is not None and following <= self._recovery_point:
                 segment = self._settled(base_offset, following, size)
                 self._segments.append(segment)
-                self._replay_settled(segment)
+                self._replayer.replay_segment(segment)
                 continue
-            segment = Segment(
-                self._vfs, self._folder, base_offset, size=size, next_offset=base_offset
-            )
+            segment = self._segment(base_offset, size, base_offset)
             self._segments.append(segment)
             if following is None and self._opened_cleanly(segment):
                 return
-            if not self._scan(segment, size, following) and following is not None:
-                if self._all_synced:
-                    what = f"{path} ends at offset {segment.next_offset}, before the next segment"
-                    raise self._damaged_after_clean_stop(what)
-                self._drop(bases[number + 1 :])
+            self._scan(segment, size, bases[number + 1 :])
+            if following is not None and segment.next_offset != following:
                 return
+
+    def _file_of(self, base_offset: int) -> VfsFile:
+        path = os.path.join(self._folder, names.segment_name(base_offset) + names.LOG_SUFFIX)
+        return self._vfs.open(path, OpenMode.READ)
+
+    def _segment(self, base_offset: int, size: int, next_offset: int) -> Segment:
+        segment = Segment(self._vfs, self._folder, base_offset, size=size, next_offset=next_offset)
+        segment.on_open, segment.expected = self._note_open, self._expected
+        modified_ms = self._vfs.modified_ms(segment.file_path(names.LOG_SUFFIX))
+        if modified_ms is not None:
+            modified_ms = node_timestamp_ms(self._clock, modified_ms)
+            segment.modified_ms = min(modified_ms, self._timestamp_ms)
+        return segment
+
+    def _note_open(self, segment: Segment) -> None:
+        self._open.append(segment)
+        if len(self._open) > _OPEN_SEGMENTS_MAX:
+            self._open.pop(0).sync_and_close()
+
+    def _report(self, segment: Segment, position: int) -> None:
+        if (now_ms := self._clock.now_ms()) >= self._report_ms:
+            self._report_ms = now_ms + _REPORT_INTERVAL_MS
+            _log.info("recovering %s.log: %d MiB are read", segment.path, position >> 20)
 
     def _settled(self, base_offset: int, following: int, size: int) -> Segment:
         """Load a segment below the recovery point, all of whose batches are synced."""
-        segment = Segment(self._vfs, self._folder, base_offset, size=size, next_offset=following)
+        segment = self._segment(base_offset, size, following)
         segment.sealed = True
         interval = self._config.index_interval_bytes
-        try:
-            if following <= self._index_point:
-                segment.adopt_or_rebuild_indexes(interval)
-            else:
-                segment.rebuild_indexes(interval)
-            if not self._clean:
-                # A segment that ends at the recovery point may have been truncated without a sync.
-                segment.trim()
-                segment.dirty |= following == self._recovery_point
-        except DecodeError as damage:
-            raise self._damaged(str(damage), self._recovery_point) from damage
+        if following <= self._index_point:
+            segment.adopt_or_rebuild_indexes(interval)
+        else:
+            segment.rebuild_indexes(interval)
+        # A segment that ends at the recovery point may have been truncated without a sync.
+        segment.dirty |= following == self._recovery_point and not self._clean
+        segment.size, _ = segment.boundary_at(following)
+        self._cut_off(segment, size, names.TORN_SUFFIX)
         self._load_transactions(segment)
         return segment
 
     def _load_transactions(self, segment: Segment) -> None:
         """Load the aborted transactions whose markers lie below the recovery point."""
-        try:
-            segment.transactions.load(segment.base_offset, self._recovery_point)
-        except DecodeError as error:
-            _log.warning("reading aborted transactions from the log: %s", error)
-            self._transactions_damaged = True
-
-    def _rebuild_transactions(self) -> None:
-        """Rebuild all indexes of aborted transactions, from the start of the log."""
-        producers = ProducerState()
-        try:
-            for segment in self._segments:
-                segment.transactions.begin()
-                for position, header in walk_headers(segment.file, 0, segment.size):
-                    aborted = replay_batch(producers, segment, position, header, self._timestamp_ms)
-                    if aborted is not None:
-                        segment.transactions.append(aborted)
-                segment.dirty = True
-        except DecodeError as error:
-            raise self._damaged(str(error), self._recovery_point) from error
+        segment.transactions.load(segment.base_offset, self._recovery_point)
 
     def _opened_cleanly(self, segment: Segment) -> bool:
         """Open the last segment without a scan, if the stop was clean and the end offset fits."""
@@ -254,134 +319,178 @@ class _Loader:
         if segment.next_offset != self._recovery_point:
             return False
         self._load_transactions(segment)
-        self._replay_settled(segment)
+        self._replayer.replay_segment(segment)
         return True
 
-    def _scan(self, segment: Segment, size: int, following: int | None) -> bool:
+    def _scan(self, segment: Segment, size: int, later: list[int]) -> None:
         """Scan a segment that holds the recovery point or lies above it, and note every batch.
 
-        Returns whether the next segment continues this one. It does not if the log ends in this
-        segment.
+        `later` are the base offsets of the following segments.
         """
-        interval = self._config.index_interval_bytes
+        interval, recovery_point = self._config.index_interval_bytes, self._recovery_point
         segment.begin_indexes()
         self._load_transactions(segment)
         segment.size, segment.next_offset = 0, segment.base_offset
-        try:
-            self._last_epoch = self._epoch_before(segment)
-            if segment.base_offset < self._recovery_point:
-                for position, header in walk_headers(segment.file, 0, size):
-                    segment.check_follows(position, header)
-                    if header.next_offset > self._recovery_point:
-                        break
-                    self._replay_batch(segment, position, header)
-                    segment.note(header, interval)
-                    if segment.next_offset == self._recovery_point:
-                        break  # the batches after this point may be damaged
-        except DecodeError as error:
-            raise self._damaged(str(error), self._recovery_point) from error
-        start = segment.size
-        end = self._scan_tail(segment, size, following)
-        if self._foreign and following is not None and end == size:
-            end = size = self._close_gap(segment, following)
-        if segment.next_offset < self._recovery_point:  # check before anything is truncated
-            raise self._damaged(
-                f"{segment.path}.log ends at offset {segment.next_offset}", self._recovery_point
+        if segment.base_offset < self._index_point <= recovery_point:
+            segment.resume_indexes(size, self._index_point)
+            self._replayer.replay_segment(segment)
+        if segment.next_offset <= recovery_point:
+            # The lower one, since either may be wrong.
+            last, known = (
+                next(self._backwards(), None),
+                self._epochs.epoch_at(segment.next_offset - 1),
             )
-        self._scanned_bytes += end - start
+            self._last_epoch = (
+                -1 if last is None or known is None else min(last.leader_epoch, known)
+            )
+        batches = self._batches(segment, later)
+        batches.size, batches.recovery_point = size, recovery_point
+        synced_bytes, suffix = segment.size, None
+        for position, item in batches.walk(
+            segment.size, segment.next_offset, resolves=True, leader_epoch=self._last_epoch
+        ):
+            if not isinstance(item, Damage) and item.base_offset > segment.next_offset:
+                item = self._after_gap(segment, batches, item)
+            elif isinstance(item, Damage) and self._ends_at_wrong_offset(batches, item):
+                item = replace(item, end_offset=item.base_offset, size=size - position)
+            if isinstance(item, Damage):
+                if suffix := self._note_damage(segment, batches, item, later):
+                    break
+            else:
+                self._replay_batch(segment, batches, position, item)
+                segment.note(item, interval)
+            if segment.next_offset <= recovery_point:
+                synced_bytes = segment.size
+        if segment.next_offset < recovery_point:  # check before anything is truncated
+            raise self._damaged(
+                f"{segment.path}.log ends at offset {segment.next_offset}", recovery_point
+            )
+        self._scanned_bytes += segment.size - synced_bytes
         if self._suspect:
-            _write_again(segment.file, start, end)
-        continues = following is not None and segment.next_offset == following
-        if end < size:
-            segment.cut(end, segment.next_offset)
-        else:
-            # Seal the last segment too. A truncation in the last run may not be synced, and a power
-            # cut could then bring the removed bytes back below new ones.
-            segment.seal()
-        segment.dirty = True
-        return continues
+            _write_again(segment.file, synced_bytes, segment.size)
+        if later and segment.next_offset != later[0]:
+            self._drop(later)
+        self._cut_off(segment, size, suffix or names.TORN_SUFFIX)
+        # Seal the last segment too. A truncation in the last run may not be synced, and a power
+        # cut could then bring the removed bytes back below new ones.
+        segment.seal()
 
-    def _close_gap(self, segment: Segment, following: int) -> int:
-        """Extend a segment of Kafka's up to the next segment. Returns its new size."""
-        if segment.next_offset < following:
-            filler = empty_batch(segment.next_offset, following - 1, self._last_epoch)
+    def _batches(self, segment: Segment, later: list[int]) -> Batches:
+        batches = segment.batches(CHUNK_BYTES)
+        batches.end_offset = later[0] if later else None
+        if later:
+            with contextlib.suppress(DecodeError):
+                batches.following = read_header(read_pages(self._file_of(later[0]), HEADER_SIZE, 0))
+        return batches
+
+    def _after_gap(
+        self, segment: Segment, batches: Batches, header: BatchHeader
+    ) -> BatchHeader | Damage:
+        """Nothing confirms the offset of a log's last batch. It is damaged if it is wrong by one
+        bit, and compaction cannot explain that."""
+        offset, position = segment.next_offset, segment.size
+        after = batches.fields_at(position + header.size)
+        is_last = batches.end_offset is None and (after is None or after.magic != header.magic)
+        # No gap spans the recovery point, since a batch ended there.
+        is_impossible = offset < self._recovery_point < header.next_offset
+        is_unlikely = (header.base_offset ^ offset).bit_count() == 1 and not (
+            self._may_be_compacted or self._foreign or header.next_offset == self._recovery_point
+        )
+        if is_last and (is_impossible or is_unlikely):
+            reason = f"the last batch of {segment.path}.log claims offset {header.base_offset}"
+            return Damage(offset, offset, position, batches.size - position, reason)
+        self._may_be_compacted = True
+        return header
+
+    def _ends_at_wrong_offset(self, batches: Batches, damage: Damage) -> bool:
+        """The check of `_after_gap`, for a last batch that follows damaged ones."""
+        if batches.end_offset is not None or self._may_be_compacted or self._foreign:
+            return False
+        end = damage.position + damage.size
+        last = batches.fields_at(end)
+        if last is None or end + last.size != batches.size:
+            return False
+        counted = complete_batches(batches, damage)
+        wrong_bits = counted.end_offset ^ damage.end_offset
+        return counted.size == damage.size and wrong_bits.bit_count() == 1
+
+    def _note_damage(
+        self, segment: Segment, batches: Batches, damage: Damage, later: list[int]
+    ) -> str | None:
+        """Note the part of `damage` that stays in the log.
+
+        If the log ends here, this returns the suffix of the file that keeps the rest.
+        """
+        offset, synced_offset = damage.base_offset, self._recovery_point
+        is_unfinished = is_torn(batches, damage.position, offset)
+        if self._foreign and later and not damage.size:
+            filler = empty_batch(offset, later[0] - 1, self._last_epoch)
             segment.append(filler)
             segment.note(read_header(filler), self._config.index_interval_bytes)
-        return segment.size
+            return None
+        # A full disk refuses batches, but may still create the files of later segments.
+        is_end = not later or not any(self._file_of(base).size() for base in later)
+        is_end &= damage.position + damage.size == batches.size
+        if offset < damage.end_offset and (
+            damage.end_offset <= synced_offset
+            or not (self._may_lack_writes or (is_end and is_unfinished and not self._clean))
+        ):
+            self._keep_damage(segment, batches, damage)
+            return None
+        kept = complete_batches(batches, damage)
+        if offset < synced_offset and kept.end_offset != synced_offset:
+            if is_unfinished and not (self._clean or self._may_lack_writes):
+                return names.CUT_SUFFIX  # the file was shortened, so the log stays closed
+            if self._may_lack_writes or kept.end_offset < synced_offset:
+                kept = replace(damage, end_offset=synced_offset)
+                self._lost_its_end = not (self._clean or self._may_lack_writes)
+        if kept.size and (offset < synced_offset or not self._may_lack_writes):
+            self._keep_damage(segment, batches, kept)
+        if segment.size < batches.size and self._all_synced:
+            raise self._damaged_after_clean_stop(damage.reason)
+        _log.warning("%s; the log ends at offset %d", damage.reason, segment.next_offset)
+        if self._may_lack_writes or is_torn(batches, segment.size, segment.next_offset):
+            return self._unsynced_suffix
+        self._lost_its_end = True
+        return names.CUT_SUFFIX
 
-    def _epoch_before(self, segment: Segment) -> int:
-        """Return the leader epoch of the last batch before a segment, or -1 if there is none."""
-        before = [other for other in self._segments if other is not segment and other.size]
-        if not before:
-            return -1
-        return before[-1].locate(before[-1].next_offset - 1)[1].leader_epoch
+    def _keep_damage(self, segment: Segment, batches: Batches, damage: Damage) -> None:
+        # If a leader epoch began in the range, followers must not be told to truncate it.
+        header, end = batches.fields_at(damage.position), damage.position + damage.size
+        after = batches.fields_at(end) or batches.following
+        if (
+            header
+            and (header.base_offset == damage.base_offset or batches.size_at(damage.position))
+            and (after is None or header.leader_epoch <= after.leader_epoch)
+        ):
+            self._note_epoch(header.leader_epoch, damage.base_offset)
+        segment.note_damage(damage)
+        if damage.end_offset > self._replayer.offset:
+            self._replayer.note_damage(damage)
 
-    def _scan_tail(self, segment: Segment, size: int, following: int | None) -> int:
-        """Note the valid batches from `segment.size` on. Returns the position where they end."""
-        interval = self._config.index_interval_bytes
-        try:
-            for position, header in scan_batches(segment.file, segment.size, size):
-                if following is not None and header.next_offset > following:
-                    return position
-                segment.check_follows(position, header)
-                if header.leader_epoch < self._last_epoch:
-                    raise DecodeError(
-                        f"the batch at byte {position} of {segment.path}.log has leader epoch "
-                        f"{header.leader_epoch} after {self._last_epoch}"
-                    )
-                if (
-                    header.base_offset > segment.next_offset
-                    or header.leader_epoch > self._last_epoch
-                ):
-                    self._check_jump(segment, header, size, is_last=following is None)
-                self._replay_batch(segment, position, header)
-                segment.note(header, interval)
-        except DecodeError as error:
-            if self._all_synced:
-                raise self._damaged_after_clean_stop(str(error)) from error
-            _log.warning(
-                "%s; the log ends at offset %d, dropping %d unsynced bytes",
-                error,
-                segment.next_offset,
-                size - segment.size,
-            )
-        return segment.size
+    def _cut_off(self, segment: Segment, size: int, suffix: str) -> None:
+        """Shorten a file of `size` bytes to that of its segment, and keep the rest.
 
-    def _check_jump(
-        self, segment: Segment, header: BatchHeader, size: int, *, is_last: bool
-    ) -> None:
-        """Raise DecodeError if the offset or the leader epoch jumps in this batch alone.
-
-        No CRC covers these fields. If the next batch continues as if there was no jump, this batch
-        is the damaged one. So is the very last batch, if its offset is wrong by one bit and
-        compaction cannot explain that. `is_last`: whether the log ends with this segment.
+        On a full disk this fails, unless the rest is one unfinished write.
         """
-        is_gap = header.base_offset > segment.next_offset
+        end, offset = segment.size, segment.next_offset
+        if end >= size:
+            return
         try:
-            _, after = next(
-                walk_headers(segment.file, segment.size + header.size, size, HEADER_SIZE)
-            )
-        except (DecodeError, StopIteration):
-            is_one_bit = (header.base_offset ^ segment.next_offset).bit_count() == 1
-            # No gap spans the recovery point, since a batch ended there.
-            is_synced = segment.next_offset < self._recovery_point
-            may_have_gap = (self._may_be_compacted or self._foreign) and not is_synced
-            is_damaged = is_one_bit and is_last and not may_have_gap
-        else:
-            continues = after.base_offset == segment.next_offset + header.last_offset_delta + 1
-            falls_back = self._last_epoch <= after.leader_epoch < header.leader_epoch
-            is_damaged = continues and (is_gap or falls_back)
-        if is_damaged:
-            raise DecodeError(
-                f"the batch at byte {segment.size} of {segment.path}.log has offset "
-                f"{header.base_offset} and leader epoch {header.leader_epoch}, which do not fit"
-            )
-        self._may_be_compacted |= is_gap
+            self._keeper.copy(segment.file, end, size, offset, suffix)
+        except OSError as error:
+            rest = Batches(segment.file, size, segment.base_offset, None)
+            if error.errno not in DISK_FULL or not is_torn(rest, end, offset):
+                raise
+            _log.warning("the disk has no room to keep the torn batch of %s.log", segment.path)
+        segment.file.truncate(end)
+        segment.dirty = True
 
     def _drop(self, bases: list[int]) -> None:
-        """Remove the segments after the end of the log, the last one first."""
+        """Set the segments after the end of the log aside, the last one first."""
         for base_offset in reversed(bases):
-            _log.warning("dropping segment %d of %s: it was not synced", base_offset, self._folder)
+            if (file := self._file_of(base_offset)).size():
+                self._keeper.move(file.path, base_offset, self._unsynced_suffix)
             for suffix in names.SEGMENT_SUFFIXES:
                 path = os.path.join(self._folder, names.segment_name(base_offset) + suffix)
                 if self._vfs.exists(path):
@@ -390,53 +499,80 @@ class _Loader:
 
     # Epochs and producers
 
-    def _replay_batch(self, segment: Segment, position: int, header: BatchHeader) -> None:
+    def _replay_batch(
+        self, segment: Segment, batches: Batches, position: int, header: BatchHeader
+    ) -> None:
         """Update epochs, producers and transactions from one batch. Batches come in log order."""
-        leader_epoch = header.leader_epoch
-        if leader_epoch > self._last_epoch:
-            self._last_epoch = leader_epoch
-        if leader_epoch > self._newest_epoch and header.base_offset >= self._recovery_point:
-            self._newest_epoch = leader_epoch
-            self._epochs.assign(leader_epoch, header.base_offset)
-        if header.producer_id >= 0 and header.base_offset >= self._producers_from:
-            aborted = replay_batch(self._producers, segment, position, header, self._timestamp_ms)
+        if position & 0xFFFFF < header.size:  # about once for each MiB
+            self._report(segment, position)
+        self._last_epoch, self._unconfirmed_epoch = header.leader_epoch, None
+        if header.leader_epoch > self._newest_epoch:
+            self._note_epoch(header.leader_epoch, header.base_offset)
+        if header.producer_id >= 0 and header.base_offset >= self._replayer.offset:
+            aborted = self._replayer.note(segment, batches, position, header)
             if aborted is not None and aborted.last_offset >= self._recovery_point:
                 segment.transactions.append(aborted)
 
-    def _replay_settled(self, segment: Segment) -> None:
-        """Apply a segment that is not scanned to the producer state."""
-        try:
-            replay_segment(self._producers, segment, self._producers_from, self._timestamp_ms)
-        except DecodeError as error:
-            raise self._damaged(str(error), self._recovery_point) from error
+    def _note_epoch(self, leader_epoch: int, offset: int) -> None:
+        if leader_epoch > self._newest_epoch and offset >= self._recovery_point:
+            self._newest_epoch, self._unconfirmed_epoch = leader_epoch, (leader_epoch, offset)
+            self._epochs.assign(leader_epoch, offset)
 
-    def _check_epochs(self, log_end_offset: int) -> None:
-        """Rebuild the epochs from all headers if they contradict the log's first or last batch."""
+    def _forwards(self, offset: int) -> Iterator[BatchHeader]:
+        """The intact batches that end above `offset`."""
+        for segment in self._segments:
+            if segment.next_offset > offset:
+                for _, item in segment.walk_from(offset, is_quick=True):
+                    if item.next_offset > offset and not isinstance(item, Damage):
+                        yield item
+
+    def _backwards(self) -> Iterator[BatchHeader]:
+        """The intact batches so far, the last one first."""
+        for segment in reversed(self._segments):
+            offset = segment.next_offset
+            while offset > segment.base_offset:
+                last = None
+                for _, item in segment.walk_from(offset - 1, is_quick=True):
+                    if item.next_offset > offset:
+                        break
+                    last = item
+                if isinstance(last, BatchHeader):
+                    yield last
+                offset = last.base_offset if last else segment.base_offset
+
+    def _check_epochs(self, log_start_offset: int, log_end_offset: int) -> None:
+        """Rebuild the epochs from the log if its first two or last two batches contradict them.
+
+        One batch that contradicts them is damaged.
+        """
         self._epochs.truncate_to(log_end_offset)
-        filled = [segment for segment in self._segments if segment.size]
-        if not filled:
-            return
-        try:
-            _, first = next(walk_headers(filled[0].file, 0, filled[0].size))
-            _, last = filled[-1].locate(log_end_offset - 1)
-            if _agrees(self._epochs, first) and _agrees(self._epochs, last):
+        for headers in (self._forwards(log_start_offset), self._backwards()):
+            first = next(headers, None)
+            if first is None or _agrees(self._epochs, first):
+                continue
+            second = next(headers, None)
+            if self._epochs.epoch_at(first.base_offset) is None or not (
+                second is None
+                or second.next_offset <= log_start_offset
+                or _agrees(self._epochs, second)
+            ):
+                self._rebuild_epochs()
                 return
-            _refuse_lone_contradiction(self._epochs, filled)
-            _log.warning("rebuilding the leader epochs of %s from the log", self._folder)
-            self._epochs = LeaderEpochCache()
-            for segment in filled:
-                for _, header in walk_headers(segment.file, 0, segment.size):
-                    newest = self._epochs.latest()
-                    if newest is not None and 0 <= header.leader_epoch < newest:
-                        # With these epochs, a leader would make its followers truncate.
-                        raise DecodeError(
-                            f"{segment.path}.log has leader epoch {header.leader_epoch} "
-                            f"after {newest}"
-                        )
-                    if header.leader_epoch >= 0:
-                        self._epochs.assign(header.leader_epoch, header.base_offset)
-        except DecodeError as error:
-            raise self._damaged(str(error), self._recovery_point) from error
+            self._suspects.append(first.base_offset)
+
+    def _rebuild_epochs(self) -> None:
+        _log.warning("rebuilding the leader epochs of %s from the log", self._folder)
+        self._epochs, newest = LeaderEpochCache(), -1
+        for segment in self._segments:
+            is_last = segment is self._segments[-1]
+            batches = (
+                segment.batches() if is_last else self._batches(segment, [segment.next_offset])
+            )
+            for _, item in batches.walk(resolves=True, is_quick=True, leader_epoch=newest):
+                if isinstance(item, Damage):
+                    segment.add_damage([item])
+                elif item.leader_epoch > newest:
+                    self._epochs.assign(newest := item.leader_epoch, item.base_offset)
 
     def _damaged(self, what: str, recovery_point: int) -> LogDamaged:
         return LogDamaged(
@@ -455,20 +591,8 @@ def _write_again(file: VfsFile, start: int, end: int) -> None:
     """Write the same bytes again. The kernel counts pages whose sync failed as clean, so that a
     later sync would skip them."""
     while start < end:
-        data = file.pread(min(_REWRITE_CHUNK, end - start), start)
+        data = read_pages(file, min(CHUNK_BYTES, end - start), start)
         start += file.pwrite(data, start)
-
-
-def _refuse_lone_contradiction(epochs: LeaderEpochCache, segments: list[Segment]) -> None:
-    """Raise DecodeError if all batches but one agree with `epochs`: that batch is damaged."""
-    agreeing = Counter(
-        _agrees(epochs, header)
-        for segment in segments
-        for _, header in walk_headers(segment.file, 0, segment.size)
-        if header.leader_epoch >= 0 and epochs.epoch_at(header.base_offset) is not None
-    )
-    if agreeing[False] == 1 and agreeing[True]:
-        raise DecodeError("one batch has an offset or a leader epoch that does not fit the others")
 
 
 def _agrees(epochs: LeaderEpochCache, header: BatchHeader) -> bool:

@@ -1,23 +1,47 @@
-"""Iterates over the batches of a segment file: headers alone, or whole batches with a CRC check."""
+"""Unchecked reads of a segment's files. checked_batches.py has the checked ones."""
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Iterator
-from functools import partial
 
 from ottla.core.errors import DecodeError
-from ottla.record.batch import HEADER_SIZE, BatchHeader, crc_matches, read_header
-from storage.pace import AT_ONCE, Pace
+from ottla.record.batch import HEADER_SIZE, BatchHeader, read_header
 from storage.vfs import VfsFile
 
 NEAR_WINDOW = 4096
 """Bytes per read if the wanted batch is near, within an index interval."""
 FAR_WINDOW = 64 << 10
-_SCAN_CHUNK = 1 << 20
+UNREADABLE_PAGES_MAX = 16
+"""Of one read. With more, the disk counts as failed."""
+_PAGE_BYTES = 4096
+_UNREADABLE = b"\xa5"  # not zero, which may be the right content
+
+
+def read_pages(file: VfsFile, size: int, position: int) -> bytes:
+    """Like `file.pread`, but a few pages that the disk cannot read are returned as wrong bytes."""
+    try:
+        return file.pread(size, position)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        # The pages around the range show whether the disk can read anything.
+        start = max(0, position // _PAGE_BYTES - 2) * _PAGE_BYTES
+        pages, failures = [], 0
+        for page in range(start, min(position + size + 2 * _PAGE_BYTES, file.size()), _PAGE_BYTES):
+            try:
+                pages.append(file.pread(_PAGE_BYTES, page))
+            except OSError:
+                pages.append(_UNREADABLE * _PAGE_BYTES)
+                if (failures := failures + 1) > UNREADABLE_PAGES_MAX:
+                    raise
+        if failures in (0, len(pages)):
+            raise
+        return b"".join(pages)[position - start : position - start + size]
 
 
 def walk_headers(
-    file: VfsFile, position: int, end: int, window_size: int = FAR_WINDOW, pace: Pace = AT_ONCE
+    file: VfsFile, position: int, end: int, window_size: int = FAR_WINDOW
 ) -> Iterator[tuple[int, BatchHeader]]:
     """Yield (position, header) of each batch from `position` up to `end`, without a CRC check.
 
@@ -28,55 +52,10 @@ def walk_headers(
     while position < end:
         if position - window_start + HEADER_SIZE > len(window):
             size = min(window_size, end - position)
-            window = pace.read(partial(file.pread, size, position), size)
+            window = file.pread(size, position)
             window_start = position
         header = read_header(window, position - window_start)
         if header.size > end - position:
             raise DecodeError(f"the batch at byte {position} of {file.path} is torn")
         yield position, header
         position += header.size
-
-
-def scan_batches(file: VfsFile, position: int, end: int) -> Iterator[tuple[int, BatchHeader]]:
-    """Yield (position, header) of each complete batch with a correct CRC, from `position` to `end`.
-
-    Raises DecodeError at the first incomplete or damaged batch, since no later one can be found.
-    """
-    for found, header, _, _ in _scan(file, position, end):
-        yield found, header
-
-
-def read_batches(file: VfsFile, position: int, end: int) -> Iterator[tuple[bytes, BatchHeader]]:
-    """Yield (bytes, header) of each batch. Otherwise the same as `scan_batches`."""
-    for _, header, chunk, start in _scan(file, position, end):
-        yield chunk[start : start + header.size], header
-
-
-def _scan(file: VfsFile, position: int, end: int) -> Iterator[tuple[int, BatchHeader, bytes, int]]:
-    """Yield (position, header, chunk that contains the batch, start of the batch in the chunk).
-
-    For small batches, the work per batch costs more than the work per byte. Everything possible is
-    therefore done once per chunk.
-    """
-    chunk = b""
-    view = memoryview(chunk)
-    start = size = 0  # the start of the batch in the chunk; the chunk's size
-    while position < end:
-        if start + HEADER_SIZE > size:
-            chunk = file.pread(min(_SCAN_CHUNK, end - position), position)
-            view, start, size = memoryview(chunk), 0, len(chunk)
-        header = read_header(chunk, start)
-        stop = start + header.size
-        if stop > size:
-            if header.size > end - position:
-                raise DecodeError(f"the batch at byte {position} of {file.path} is torn")
-            chunk = file.pread(min(max(_SCAN_CHUNK, header.size), end - position), position)
-            view, start, size = memoryview(chunk), 0, len(chunk)
-            stop = header.size
-        if not crc_matches(view, start, header):
-            raise DecodeError(f"the batch at byte {position} of {file.path} has a wrong CRC")
-        if header.last_offset_delta < 0:
-            raise DecodeError(f"the batch at byte {position} of {file.path} ends before it begins")
-        yield position, header, chunk, start
-        position += header.size
-        start = stop

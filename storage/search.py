@@ -2,12 +2,16 @@
 
 A search by time can read many batch headers, and all records of a large batch. These parts are
 `computed` (lookups.py), and read no batch at or above the end offset of the search.
+
+A search raises KnownDamage if its result is next to a damaged range. It passes over other ranges,
+which can hold an earlier result only if timestamps are out of order. With `is_exact` it does not.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -15,13 +19,13 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader
 from ottla.record.compression import DECOMPRESSED_BYTES_MAX
 from ottla.record.spans import iter_spans
+from storage.checked_batches import Batches, Damage, KnownDamage, Walk
 from storage.lookups import computed
 from storage.pace import SLICED, Pace
-from storage.scan import NEAR_WINDOW, walk_headers
+from storage.scan import NEAR_WINDOW
 from storage.segment import Segment
 from storage.slices import LogSlice
 from storage.transaction_index import AbortedTransaction
-from storage.vfs import VfsFile
 
 Found: TypeAlias = tuple[int, int, int]
 """(timestamp, offset, leader epoch) of a record."""
@@ -38,37 +42,56 @@ def find_slice(
     segment: Segment, offset: int, max_bytes: int, end_offset: int, at_least_one: bool
 ) -> LogSlice | None:
     """Implement `Log.read` for one segment, which holds `offset`."""
-    start, header = segment.locate(offset)
+    base_offset, start, changes = segment.last_slice_end
+    if base_offset != offset or changes != segment.changes or segment.damage:
+        start, header = segment.locate(offset)
+        base_offset = header.base_offset
     limit = start + max_bytes
     end, upper = segment.size, segment.next_offset
+    for damage in reversed(segment.damage):
+        if damage.base_offset > offset:
+            end, upper = damage.position, damage.base_offset
+    if end > limit:
+        end, upper = segment.boundary_before(limit)
+        segment.last_slice_end = upper, end, segment.changes
     if end_offset < upper:
         end, upper = segment.locate(end_offset)[0], end_offset
-    if end > limit:
-        end, upper = segment.boundary_before(limit, start)
     if end <= start:
+        start, header = segment.locate(offset)
         if not at_least_one or header.next_offset > end_offset:
             return None
         end, upper = start + header.size, header.next_offset
-    return LogSlice(segment.file, start, end - start, header.base_offset, upper)
+    found = LogSlice(segment.file, start, end - start, base_offset, upper)
+    found.ends_segment = upper == segment.next_offset
+    return found
 
 
 def find_timestamp(
-    segments: Sequence[Segment], timestamp: int, log_start_offset: int, end_offset: int
+    segments: Sequence[Segment],
+    timestamp: int,
+    log_start_offset: int,
+    end_offset: int,
+    *,
+    is_exact: bool = True,
 ) -> Found | None:
     """Return the first record at or after `timestamp`.
 
     Only offsets in [`log_start_offset`, `end_offset`) count. Returns None if there is no such
     record.
     """
-    for segment in segments:
+    for number, segment in enumerate(segments, 1):
         if segment.base_offset >= end_offset:
             return None
-        if segment.max_timestamp < timestamp or segment.next_offset <= log_start_offset:
+        if segment.next_offset <= log_start_offset:
             continue
-        entry = segment.time_index.floor(timestamp)
-        first_offset = max(log_start_offset, 0 if entry is None else entry[1])
-        start = segment.locate(first_offset)[0] if first_offset > segment.base_offset else 0
-        span = _Span.of_segment(segment, start, end_offset)
+        if is_exact and segment.has_unindexed_damage and segment.damage:
+            raise KnownDamage(segment.damage[0])
+        if segment.max_timestamp < timestamp and not (
+            segment.has_unindexed_damage and _may_follow(segments[number : number + 1], timestamp)
+        ):
+            continue
+        first, lowest = (max(log_start_offset, at) for at in segment.time_floor(timestamp, 0))
+        span = _Span.of_segment(segment, first, lowest, end_offset, is_exact)
         found = computed(
             (span.key, timestamp, log_start_offset),
             partial(span.first_record, timestamp, log_start_offset),
@@ -78,8 +101,14 @@ def find_timestamp(
     return None
 
 
+def _may_follow(following: Sequence[Segment], timestamp: int) -> bool:
+    """Whether the next segment, if there is one, may begin at or after `timestamp`."""
+    first = following[0].load_first_timestamp() if following else None
+    return first is None or not 0 <= first < timestamp
+
+
 def find_max_timestamp(
-    segments: Sequence[Segment], log_start_offset: int, end_offset: int
+    segments: Sequence[Segment], log_start_offset: int, end_offset: int, *, is_exact: bool = True
 ) -> Found | None:
     """Return the first record with the largest timestamp.
 
@@ -93,19 +122,19 @@ def find_max_timestamp(
         if segment.next_offset <= log_start_offset or not segment.size:
             continue
         found = (segment.max_timestamp, segment.max_timestamp_offset)
+        if is_exact and segment.has_unindexed_damage and segment.damage:
+            raise KnownDamage(segment.damage[-1])
         if found[1] >= end_offset:
-            entry = segment.time_index.floor_offset(end_offset - 1)
-            start = 0 if entry is None else segment.locate(entry[1])[0]
-            span = _Span.of_segment(segment, start, end_offset)
-            found = computed(span.key, partial(span.max_timestamp, entry or (-1, -1)))
+            first, lowest = segment.time_floor(None, end_offset)
+            span = _Span.of_segment(segment, first, lowest, end_offset, is_exact)
+            found = computed(span.key, span.max_timestamp)
         if found[0] >= 0 and (best is None or found[0] > best[0]):
             best = (*found, segment)
     if best is None:
         return None
     timestamp, last_offset, segment = best
-    position, header = segment.locate(last_offset)
-    in_batch = partial(_in_batch, segment.file, position, header, timestamp, segment.base_offset)
-    found_record = computed((segment, position), in_batch)
+    _, header = segment.locate(last_offset)
+    found_record = find_timestamp([segment], timestamp, 0, header.next_offset, is_exact=is_exact)
     # Compaction may have removed the record, but the batch header still has its timestamp.
     return found_record or (timestamp, header.last_offset, header.leader_epoch)
 
@@ -121,7 +150,7 @@ def find_timestamp_in(batches: LogSlice, timestamp: int, first_offset: int) -> F
 def find_max_timestamp_in(batches: LogSlice, first_offset: int) -> Found | None:
     """`find_max_timestamp` for one slice. Records below `first_offset` do not count."""
     span = _Span.of_slice(batches)
-    timestamp, last_offset = computed(span.key, partial(span.max_timestamp, (-1, -1)))
+    timestamp, last_offset = computed(span.key, span.max_timestamp)
     if timestamp < 0:
         return None
     return find_timestamp_in(batches, timestamp, first_offset) or (timestamp, last_offset, -1)
@@ -145,55 +174,89 @@ def find_aborted(
     return found
 
 
+@dataclass(frozen=True, slots=True)
 class _Span:
-    """The batches between two positions of a file that begin below `end_offset`."""
+    """The batches from a boundary on that begin below `end_offset`."""
 
-    def __init__(
-        self, name: Hashable, file: VfsFile, position: int, size: int, end_offset: int
-    ) -> None:
-        self._file = file
-        self._position = position
-        self._size = size
-        self._end_offset = end_offset
-        self.key = (name, position, end_offset)
+    name: Hashable
+    batches: Batches
+    start: tuple[int, int]
+    """(position, offset)"""
+    end_offset: int
+    lowest: int = 0
+    """Damage below this offset does not matter."""
+    is_exact: bool = True
 
     @classmethod
-    def of_segment(cls, segment: Segment, position: int, end_offset: int) -> _Span:
-        end_offset = min(end_offset, segment.next_offset)
-        return cls(segment, segment.file, position, segment.size, end_offset)
+    def of_segment(
+        cls, segment: Segment, offset: int, lowest: int, end_offset: int, is_exact: bool
+    ) -> _Span:
+        try:
+            position, header = segment.locate(offset)
+            start = position, header.base_offset
+        except KnownDamage as known:
+            start = known.damage.position, known.damage.base_offset
+        name, end_offset = (segment, segment.changes), min(end_offset, segment.next_offset)
+        return cls(name, segment.batches(NEAR_WINDOW), start, end_offset, lowest, is_exact)
 
     @classmethod
     def of_slice(cls, found: LogSlice) -> _Span:
-        name, end = (found.file.path, found.base_offset), found.position + found.size
-        return cls(name, found.file, found.position, end, found.end_offset)
+        offset, end = found.base_offset, found.position + found.size
+        batches = Batches(found.file, end, offset, found.end_offset, window_bytes=NEAR_WINDOW)
+        return cls((found.file.path, offset), batches, (found.position, offset), found.end_offset)
+
+    @property
+    def key(self) -> Hashable:
+        return self.name, self.start, self.end_offset, self.is_exact
 
     def first_record(self, timestamp: int, first_offset: int, pace: Pace) -> Found | None:
-        for position, header in self._headers(pace):
+        damage = None
+        for position, header in self._walk(pace):
+            if isinstance(header, Damage):
+                damage = damage or header
+                continue
             if header.max_timestamp >= timestamp and header.next_offset > first_offset:
-                found = _in_batch(self._file, position, header, timestamp, first_offset, pace)
+                found = _in_batch(self.batches, position, header, timestamp, first_offset, pace)
                 if found is not None:
+                    if damage and found[1] == header.base_offset:
+                        break
                     return found
+            damage = None
+        if damage:
+            raise KnownDamage(damage)
         return None
 
-    def max_timestamp(self, known: tuple[int, int], pace: Pace) -> tuple[int, int]:
-        """(largest timestamp, last offset of its batch), or `known` if no batch exceeds it."""
-        for _, header in self._headers(pace):
-            if header.max_timestamp > known[0]:
+    def max_timestamp(self, pace: Pace) -> tuple[int, int]:
+        """(largest timestamp, last offset of its batch), or (-1, -1)."""
+        known = -1, -1
+        for _, header in self._walk(pace):
+            if not isinstance(header, Damage) and header.max_timestamp > known[0]:
                 known = header.max_timestamp, header.last_offset
         return known
 
-    def _headers(self, pace: Pace) -> Iterator[tuple[int, BatchHeader]]:
-        for found in walk_headers(self._file, self._position, self._size, NEAR_WINDOW, pace):
-            if found[1].base_offset >= self._end_offset:
+    def _walk(self, pace: Pace) -> Walk:
+        self.batches.pace = pace
+        for position, item in self.batches.walk(*self.start):
+            if item.base_offset >= self.end_offset:
                 return
-            yield found
-            if found[1].next_offset >= self._end_offset:
+            if isinstance(item, Damage):
+                if item.end_offset <= self.lowest:
+                    continue
+                if self.is_exact:
+                    raise KnownDamage(item)
+            yield position, item
+            if item.next_offset >= self.end_offset:
                 return  # the next batch may have been truncated meanwhile
-            pace.step(_HEADER_STEPS)
+            pace.step(_HEADER_STEPS + item.size // NEAR_WINDOW)
 
 
 def _in_batch(
-    file: VfsFile, position: int, header: BatchHeader, timestamp: int, first_offset: int, pace: Pace
+    batches: Batches,
+    position: int,
+    header: BatchHeader,
+    timestamp: int,
+    first_offset: int,
+    pace: Pace,
 ) -> Found | None:
     """Find the first record of a batch at or after `timestamp` and at or above `first_offset`."""
     first_offset = max(header.base_offset, first_offset)
@@ -201,7 +264,7 @@ def _in_batch(
         return header.max_timestamp, first_offset, header.leader_epoch
     # The key describes the content, so no change of the log makes a result wrong.
     key = (
-        file.path,
+        batches.file.path,
         header.base_offset,
         header.leader_epoch,
         header.size,
@@ -211,9 +274,9 @@ def _in_batch(
     )
     if key in _remembered:
         return _remembered[key]
-    batch = pace.read(partial(file.pread, header.size, position), header.size)
+    records = batches.read(position + HEADER_SIZE, header.size - HEADER_SIZE)
     try:
-        found = _in_records(memoryview(batch), header, timestamp, first_offset, pace)
+        found = _in_records(records, header, timestamp, first_offset, pace)
     except DecodeError:
         # The CRC was correct, so the producer sent the batch like this. The start of the batch is a
         # safe result, because no record at or after the timestamp lies before it.
@@ -226,9 +289,9 @@ def _in_batch(
 
 
 def _in_records(
-    batch: memoryview, header: BatchHeader, timestamp: int, first_offset: int, pace: Pace
+    records: memoryview, header: BatchHeader, timestamp: int, first_offset: int, pace: Pace
 ) -> Found | None:
-    with pace.records(batch[HEADER_SIZE:], header.compression, DECOMPRESSED_BYTES_MAX) as data:
+    with pace.records(records, header.compression, DECOMPRESSED_BYTES_MAX) as data:
         for _, _, offset_delta, timestamp_delta, _, _ in iter_spans(data, header):
             found = header.base_timestamp + timestamp_delta
             if found > _TIMESTAMP_MAX:

@@ -16,6 +16,7 @@ storage/README.md).
 
 from __future__ import annotations
 
+import weakref
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
@@ -28,6 +29,7 @@ from storage import names, search
 from storage.checkpoints import LogKey
 from storage.compaction import swap
 from storage.config import LogConfig
+from storage.open_segments import OpenSegments
 from storage.segment import Segment
 from storage.slices import LogSlice
 from storage.vfs import Vfs
@@ -40,10 +42,14 @@ class Segments:
     """The segments of one log. There is always at least one."""
 
     __slots__ = (
+        "__weakref__",
         "_bases",
         "_boundary_offsets",
         "_boundary_positions",
+        "_expected",
         "_folder",
+        "_on_open",
+        "_open",
         "_segments",
         "_unlinked_later",
         "_vfs",
@@ -51,18 +57,34 @@ class Segments:
         "active",
     )
 
-    def __init__(self, vfs: Vfs, folder: str, segments: list[Segment], writes: WriteQueue) -> None:
+    def __init__(
+        self,
+        vfs: Vfs,
+        folder: str,
+        segments: list[Segment],
+        writes: WriteQueue,
+        open_segments: OpenSegments | None = None,
+    ) -> None:
         self._vfs = vfs
         self._writes = writes
         self._folder = folder
+        self._expected = segments[0].expected
         self._segments = segments
         self._bases = [segment.base_offset for segment in segments]
         self._unlinked_later: list[tuple[int, str]] = []  # (earliest `now_ms`, path)
+        self._open = open_segments or OpenSegments()
+        # Weak, or the files of a log that is gone would stay open.
+        self._on_open = partial(_note_open, self._open, weakref.ref(self))
+        for segment in segments:
+            segment.on_open = self._on_open
+            if segment.open_file is not None and segment is not segments[-1]:
+                self._on_open(segment)
         self._set_active()
 
     def _set_active(self) -> None:
         """Make the last segment the active one. Of its batch boundaries, only the end is known."""
         self.active = self._segments[-1]
+        self.active.expected = self._expected
         # The boundaries of the newest batches in the active segment. With them, reads at the end of
         # the log need no index.
         self._boundary_offsets = array("q", [self.active.next_offset])
@@ -119,7 +141,23 @@ class Segments:
             self._segments.append(new)
             self._bases.append(new.base_offset)
         self._set_active()
+        if not was_empty:
+            old.on_open = self._on_open
+            self._on_open(old)
+            self._open.trim()
+            if self._open.is_exceeded:  # segments roll faster than they are flushed
+                self._writes.add(old.sync_and_close)
         return not was_empty
+
+    def close_files(self, base_offset: int) -> bool:
+        """Close the files of a rolled segment. Returns False if that has to wait."""
+        number = bisect_left(self._bases, base_offset)
+        if number >= len(self._bases) - 1 or self._bases[number] != base_offset:
+            return True
+        segment = self._segments[number]
+        if not self._writes.has_slow_steps:  # see `Log.release_cold`
+            segment.drop_files()
+        return segment.open_file is None
 
     def create_active(self) -> None:
         """Queue the creation of the active segment's file."""
@@ -132,7 +170,9 @@ class Segments:
     ) -> LogSlice | None:
         """Implement `Log.read` for an `offset` below the log end."""
         offsets = self._boundary_offsets
-        if offset < offsets[0]:
+        damage = self.active.damage
+        if offset < offsets[0] or (damage and offset < damage[-1].end_offset):
+            self._open.trim()
             segment = self._segments[bisect_right(self._bases, offset) - 1]
             return search.find_slice(segment, offset, max_bytes, end_offset, at_least_one)
         positions = self._boundary_positions
@@ -150,6 +190,14 @@ class Segments:
         return LogSlice(
             self.active.file, start, positions[last] - start, offsets[first], offsets[last]
         )
+
+    def forget_boundaries(self) -> None:
+        """A repair may have moved them."""
+        self._set_active()
+
+    def at(self, offset: int) -> Segment:
+        """Return the segment that holds `offset`, or the nearest one."""
+        return self._segments[max(bisect_right(self._bases, offset) - 1, 0)]
 
     def all_from(self, offset: int) -> list[Segment]:
         """Return the segment that holds `offset` and all later ones."""
@@ -213,13 +261,42 @@ class Segments:
         # offsets.
         if end >= len(self._segments) or self._segments[first:end] != list(sources):
             return False
+        self._open.trim()
         self._writes.add(partial(swap.stage, self._vfs, cleaned.path))
         for source in sources:
             self._take_out(source, unlink_ms)
         self._writes.add(partial(swap.install, self._vfs, cleaned.path))
+        self._writes.add(partial(self._install_checksum, cleaned.path))
+        self._put(first, sources, cleaned)
+        return True
+
+    def _install_checksum(self, path: str) -> None:
+        """After a crash before this step, the index of aborted transactions is rebuilt."""
+        path += names.TRANSACTION_SUM_SUFFIX
+        if self._vfs.exists(path + names.CLEANED_SUFFIX):
+            self._vfs.rename(path + names.CLEANED_SUFFIX, path)
+
+    def replace_file(self, segment: Segment, copy: Segment, path: str) -> None:
+        """Replace a rolled segment with its repaired `copy`, whose synced file is at `path`."""
+
+        def rename() -> None:
+            for suffix in (names.INDEX_SUFFIX, names.TIME_INDEX_SUFFIX):
+                if self._vfs.exists(segment.file_path(suffix)):
+                    self._vfs.unlink(segment.file_path(suffix))
+            self._vfs.rename(path, segment.file_path(names.LOG_SUFFIX))
+
+        segment.removed = True
+        self._writes.add(rename, may_repeat=True)
+        self._put(bisect_left(self._bases, segment.base_offset), [segment], copy)
+
+    def _put(self, first: int, sources: Sequence[Segment], cleaned: Segment) -> None:
+        end = first + len(sources)
+        cleaned.expected = self._expected
         self._segments[first:end] = [cleaned]
         self._bases[first:end] = [cleaned.base_offset]
-        return True
+        cleaned.created_ms, cleaned.modified_ms = sources[0].created_ms, sources[-1].modified_ms
+        cleaned.on_open = self._on_open
+        self._on_open(cleaned)
 
     def abandon(self) -> None:
         """Drop all files without a sync. A deleted file keeps its disk space while it is open, and
@@ -250,6 +327,13 @@ class Segments:
             _, path = self._unlinked_later.pop(0)
             if self._vfs.exists(path):
                 self._vfs.unlink(path)
+
+
+def _note_open(open_segments: OpenSegments, owner: weakref.ref[Segments], segment: Segment) -> None:
+    base_offset = segment.base_offset
+    open_segments.add(
+        segment.path, lambda: (segments := owner()) is None or segments.close_files(base_offset)
+    )
 
 
 # Decides when a log starts a segment (`segment.bytes`, `segment.ms`, `segment.index.bytes`).

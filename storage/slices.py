@@ -2,16 +2,37 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections.abc import Iterator, Sequence
-from operator import itemgetter
-from typing import cast
+from collections.abc import Iterator
+from struct import Struct
+from typing import Final, NoReturn, Protocol, cast
 
-from ottla.core.errors import DecodeError
-from ottla.record.batch import BatchHeader, crc_matches, iter_headers
+from crc32c import crc32c
+
+from ottla.core.clock import Clock
+from ottla.record.batch import (
+    ATTRIBUTES_POSITION,
+    HEADER_SIZE,
+    LENGTH_OVERHEAD,
+    MAGIC,
+    BatchHeader,
+)
+from storage.checked_batches import Epochs, epoch_span, fits_epochs
 from storage.errors import DamagedBatch
-from storage.scan import NEAR_WINDOW, walk_headers
-from storage.vfs import VfsFile, read_into
+from storage.scan import NEAR_WINDOW, read_pages, walk_headers
+from storage.vfs import Buffer, VfsFile, read_into
+
+FRESH_MS: Final = 1_000
+"""For so long after their append, batches may go to consumers and followers unchecked."""
+# Base offset, length, leader epoch, magic, CRC, last offset delta.
+_CHECKED: Final = Struct(">qiibI2xi")
+
+
+class Origin(Protocol):
+    """What a slice needs of its log (storage.damage.LogDamage)."""
+
+    clock: Clock
+
+    def report(self, base_offset: int, end_offset: int) -> None: ...
 
 
 class LogSlice:
@@ -23,7 +44,17 @@ class LogSlice:
     early, and must close the connection.
     """
 
-    __slots__ = ("_file", "_size", "base_offset", "end_offset", "position")
+    __slots__ = (
+        "_file",
+        "_size",
+        "appended_ms",
+        "base_offset",
+        "end_offset",
+        "ends_segment",
+        "epochs",
+        "origin",
+        "position",
+    )
 
     def __init__(
         self, file: VfsFile, position: int, size: int, base_offset: int, end_offset: int
@@ -35,6 +66,19 @@ class LogSlice:
         """At or below the offset of the first record (inclusive)."""
         self.end_offset = end_offset
         """Above the offset of the last record (exclusive)."""
+        self.ends_segment = False
+        """If so, the last batch ends exactly at `end_offset`."""
+        self.origin: Origin | None = None
+        self.epochs: Epochs = ()
+        self.appended_ms: int | None = None
+        """At or before the time at which this process appended the first batch."""
+
+    @property
+    def is_fresh(self) -> bool:
+        origin, since_ms = self.origin, self.appended_ms
+        if origin is None or since_ms is None:
+            return False
+        return origin.clock.now_ms() - since_ms <= FRESH_MS
 
     @property
     def size(self) -> int:
@@ -45,20 +89,72 @@ class LogSlice:
         return self._file.fileno()
 
     def read(self) -> bytes:
-        """Return a copy of the bytes."""
-        return self._file.pread(self._size, self.position)
+        """Return a checked copy of the bytes, in any thread. Raises DamagedBatch and OSError."""
+        data = read_pages(self._file, self._size, self.position)
+        if self.end_offset:  # a slice without offsets only fills the page cache
+            start, offset = self.check(data)
+            if start < self._size:
+                self._fail("is cut short", offset)
+        return data
+
+    def check(self, data: Buffer, start: int = 0, offset: int | None = None) -> tuple[int, int]:
+        """Check `data`, the bytes of the slice from the batch at `start` on. Raises DamagedBatch.
+
+        Returns `start` and `offset` for the next call: the first batch that is not whole in `data`.
+        """
+        offset = self.base_offset if offset is None else offset
+        view, size, left = memoryview(data), len(data), self._size - start
+        unpack, last_header = _CHECKED.unpack_from, size - HEADER_SIZE
+        usual_epoch, usual_end, at = None, 0, 0
+        while at <= last_header:
+            base_offset, length, leader_epoch, magic, crc, delta = unpack(view, at)
+            end = at + length + LENGTH_OVERHEAD
+            if not at + HEADER_SIZE <= end <= size:
+                if size < end <= left:
+                    break
+                self._fail("has a wrong length", offset)
+            if magic != MAGIC or crc32c(view[at + ATTRIBUTES_POSITION : end]) != crc:
+                self._fail("has a wrong CRC", offset)
+            next_offset = base_offset + delta + 1
+            if base_offset != offset or leader_epoch != usual_epoch or next_offset > usual_end:
+                limit = self.end_offset
+                if base_offset > offset and end < left:  # a gap must not push it into the next one
+                    after: Buffer = view[end : end + 8]
+                    if len(after) < 8:
+                        after = self._file.pread(8, self.position + start + end)
+                    limit = min(limit, int.from_bytes(after))
+                if base_offset < offset or next_offset > limit:
+                    self._fail(f"claims offset {base_offset}", offset)
+                if leader_epoch != usual_epoch or next_offset > usual_end:
+                    if not fits_epochs(self.epochs, leader_epoch, base_offset):
+                        self._fail(f"claims leader epoch {leader_epoch}", offset)
+                    usual_epoch = leader_epoch
+                    usual_end = min(self.end_offset, epoch_span(self.epochs, base_offset)[1])
+            at, offset = end, next_offset
+        if 0 < left - at < HEADER_SIZE:
+            self._fail("has a wrong length", offset)
+        if at == left and self.ends_segment and offset != self.end_offset:
+            self._fail("is missing, or the one before has a wrong offset", offset)
+        return start + at, offset
+
+    def _fail(self, what: str, offset: int) -> NoReturn:
+        if self.origin is not None:
+            self.origin.report(self.base_offset, self.end_offset)
+        raise DamagedBatch(f"{self._file.path}: the batch at offset {offset} {what}")
 
     @property
     def file(self) -> VfsFile:
         return self._file
 
     def headers(self) -> Iterator[tuple[int, BatchHeader]]:
-        """Yield (position in the file, header) of each batch. Raises DecodeError and OSError."""
+        """Yield (position in the file, header) of each batch, unchecked. Raises DecodeError."""
         return walk_headers(self._file, self.position, self.position + self._size, NEAR_WINDOW)
 
     def part(self, position: int, size: int, base_offset: int, end_offset: int) -> LogSlice:
         """Return some whole batches of this slice, which begin at `position` in the file."""
-        return LogSlice(self._file, position, size, base_offset, end_offset)
+        part = LogSlice(self._file, position, size, base_offset, end_offset)
+        part.origin, part.epochs, part.appended_ms = self.origin, self.epochs, self.appended_ms
+        return part
 
 
 class _Memory:
@@ -105,45 +201,3 @@ class TargetedSlice(LogSlice):
         if read_into(self._file, self._target, self.position) < self.size:
             raise OSError(f"the file with offset {self.base_offset} is cut short")
         return b""
-
-
-class VerifiedSlice(LogSlice):
-    """A slice whose `read` checks every batch. `epochs` are the log's (leader epoch, start offset).
-
-    The CRC covers neither the base offset nor the leader epoch of a batch. A follower would accept
-    higher values for both, so only the log that holds the batch can notice that they are wrong.
-    """
-
-    __slots__ = ("_epochs",)
-
-    def __init__(self, found: LogSlice, epochs: Sequence[tuple[int, int]]) -> None:
-        super().__init__(
-            found._file, found.position, found.size, found.base_offset, found.end_offset
-        )
-        self._epochs = epochs
-
-    def read(self) -> bytes:
-        """Return a copy of the bytes, in any thread. Raises DamagedBatch."""
-        data = super().read()
-        try:
-            self._verify(data)
-        except DecodeError as error:
-            raise DamagedBatch(f"{self._file.path}, from byte {self.position}: {error}") from error
-        return data
-
-    def _verify(self, data: bytes) -> None:
-        if len(data) < self.size:
-            raise DecodeError("the file was cut short")
-        offset = self.base_offset
-        start_offset_of = itemgetter(1)
-        for position, header in iter_headers(data):
-            if not crc_matches(data, position, header):
-                raise DecodeError(f"the batch at offset {offset} has a wrong CRC")
-            if header.base_offset < offset or header.next_offset > self.end_offset:
-                raise DecodeError(f"the batch at offset {offset} claims {header.base_offset}")
-            begun = bisect_right(self._epochs, header.last_offset, key=start_offset_of)
-            if begun and header.leader_epoch not in (self._epochs[begun - 1][0], -1):
-                raise DecodeError(
-                    f"the batch at offset {offset} claims leader epoch {header.leader_epoch}"
-                )
-            offset = header.next_offset

@@ -1,7 +1,7 @@
 """Snapshots of a log's producer state: when they are taken, kept and used.
 
-A snapshot is taken when the log rolls, when it is closed, and after a number of appended bytes. A
-truncation therefore never needs to read a whole segment again. These snapshots are kept:
+A snapshot is taken when the log rolls, when it is closed, after a number of appended bytes, and
+when replay_limit.py asks for one. So no truncation reads a whole segment. These snapshots are kept:
 
 - the newest two at or below the recovery point, the only ones that a start after a crash trusts
   (SAFETY.md, rule 17);
@@ -15,13 +15,8 @@ import logging
 from collections.abc import Collection
 
 from ottla.core.errors import DecodeError
-from ottla.record.batch import BatchHeader
 from storage.checkpoints import Checkpoints, LogKey
-from storage.markers import note_batch, read_marker
 from storage.producers import ProducerState
-from storage.scan import walk_headers
-from storage.segment import Segment
-from storage.transaction_index import AbortedTransaction
 
 _log = logging.getLogger(__name__)
 
@@ -41,10 +36,11 @@ class ProducerSnapshots:
         self._key = key
         self.bytes_since = 0  # bytes appended since the last snapshot
 
-    def take(self, producers: ProducerState, offset: int) -> None:
-        """Note a snapshot of `producers`, which covers all records below `offset`."""
+    def take(self, producers: ProducerState, offset: int, data: bytes | None = None) -> None:
+        """Note a snapshot of `producers`, which covers all records below `offset`. `data` is that
+        snapshot, if the caller has encoded it."""
         self.bytes_since = 0
-        self._checkpoints.note_snapshot(self._key, offset, producers.encode())
+        self._checkpoints.note_snapshot(self._key, offset, data or producers.encode())
 
     def maybe_take(self, producers: ProducerState, offset: int) -> bool:
         """Take a snapshot if enough was appended since the last one.
@@ -89,34 +85,3 @@ class ProducerSnapshots:
             except DecodeError as error:
                 _log.warning("ignoring the producer snapshot at offset %d: %s", offset, error)
         return first, ProducerState()
-
-
-def replay_segment(
-    producers: ProducerState, segment: Segment, start_offset: int, seen_ms: int
-) -> None:
-    """Update `producers` with the batches of a segment, beginning at `start_offset`.
-
-    Raises DecodeError if the segment is damaged.
-    """
-    if start_offset >= segment.next_offset:
-        return
-    first = 0
-    if start_offset > segment.base_offset:
-        first = segment.locate(start_offset)[0]
-    for position, header in walk_headers(segment.file, first, segment.size):
-        if header.producer_id >= 0:
-            replay_batch(producers, segment, position, header, seen_ms)
-
-
-def replay_batch(
-    producers: ProducerState, segment: Segment, position: int, header: BatchHeader, seen_ms: int
-) -> AbortedTransaction | None:
-    """Update `producers` with one batch of a producer in a segment's file; see `note_batch`."""
-    marker = None
-    if header.is_control:
-        batch = segment.file.pread(header.size, position)
-        try:
-            marker = read_marker(batch, 0, header)
-        except DecodeError as error:  # the batch is stored as it was sent, so do not stop
-            _log.warning("%s.log, offset %d: %s", segment.path, header.base_offset, error)
-    return note_batch(producers, header, marker, seen_ms)

@@ -8,6 +8,7 @@ saved and do not grow any further are removed from memory. The lock guards which
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 
 from ottla.core.errors import DecodeError
 from storage import names
@@ -20,7 +21,8 @@ from storage.indexes import (
     TimeIndex,
     save_entries,
 )
-from storage.vfs import OpenMode, Vfs
+from storage.scan import read_pages
+from storage.vfs import OpenMode, Vfs, VfsFile
 
 
 class SparseIndexes:
@@ -148,6 +150,26 @@ class SparseIndexes:
             StoredOffsetIndex(offsets_file, self._base_offset).load(),
             StoredTimeIndex(times_file, self._base_offset).load(),
         )
+
+    def check_saved(self, reopen: Callable[[VfsFile], VfsFile]) -> None:
+        """Raise DecodeError unless the disk holds what look-ups use, in order. Any thread."""
+        with self._lock:
+            offsets, times = self._offsets, self._times
+            counts = self._saved_offsets, self._saved_times
+        if offsets is None or times is None:
+            offsets, times = self.load()
+            counts = offsets.count, times.count
+        for index, suffix, size in (
+            (offsets, names.INDEX_SUFFIX, counts[0] * OFFSET_ENTRY_SIZE),
+            (times, names.TIME_INDEX_SUFFIX, counts[1] * TIME_ENTRY_SIZE),
+        ):
+            path = self._file(suffix)
+            if size and (
+                not self._vfs.exists(path)
+                or read_pages(reopen(self._vfs.open(path, OpenMode.READ)), size, 0)
+                != index.encode()[:size]
+            ):
+                raise DecodeError(f"{path} has changed on the disk")
 
     def grow_on(self, offsets: OffsetIndex, times: TimeIndex) -> None:
         """Keep the indexes that `load` returned in memory, so that they can grow."""

@@ -31,6 +31,7 @@ from typing import Final, Generic, Protocol, TypeAlias, TypeVar
 
 from ottla.core.clock import Clock
 from ottla.core.operating_system import memory_bytes, move_to_this_core, open_semaphore
+from storage.memory import Use, budget
 from storage.write_queue import BRIEF_BYTES_MAX, WRITE_BACK_BYTES, QueuedFile, WriteQueue
 
 logger = logging.getLogger(__name__)
@@ -301,7 +302,10 @@ class _WriteBack:
         self._files = {file: None for file in self._files if file.write_backs_due}
         due = sum(file.write_backs_due for file in self._files)
         left_ms = self._burst_ends_ms - self._clock.now_ms()
-        if left_ms > 0 and 0 < due <= BURST_WRITE_BACKS_MAX:
+        # Dirty pages count against a container's limit, and cannot be freed.
+        size_bytes = WRITE_BACK_BYTES * budget.log_directories
+        due_max = budget.count_for(Use.WRITE_BACK, size_bytes, BURST_WRITE_BACKS_MAX)
+        if left_ms > 0 and 0 < due <= due_max:
             self._timer = asyncio.get_running_loop().call_later(left_ms / 1000, self._decide)
         elif due:
             self._rounds.add(next(iter(self._files)))
@@ -313,6 +317,9 @@ class DirectoryWriter:
     def __init__(self) -> None:
         self.is_running = False
         self.unwritten_bytes = 0
+        # Each directory has its own part, so that a disk that hangs does not stop the others.
+        share_bytes = budget.bytes_for(Use.UNWRITTEN) // budget.log_directories
+        self._share_bytes = max(share_bytes, 2 * BEHIND_BYTES)
         self._meters = (DelayMeter(), DelayMeter())
         self.syncs = DelayMeter()
         """Measures the syncs that producers wait for. The caller of those syncs uses it."""
@@ -332,7 +339,7 @@ class DirectoryWriter:
 
     @property
     def is_overloaded(self) -> bool:
-        return self.unwritten_bytes > UNWRITTEN_BYTES_MAX
+        return self.unwritten_bytes > min(UNWRITTEN_BYTES_MAX, self._share_bytes)
 
     @property
     def stalled_ms(self) -> int:

@@ -12,11 +12,12 @@ from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
 from ottla.core.operating_system import prefer_huge_pages
-from ottla.record.batch import HEADER_SIZE, BatchHeader, crc_matches, iter_headers
+from ottla.record.batch import BatchHeader, crc_matches, iter_headers
 from ottla.record.control import ControlRecordType
 from storage.archive.store import Store, StoreError
 from storage.generated.archive_pb2 import Extent, Location, OpenTransaction, Page, Partition
 from storage.markers import read_marker
+from storage.memory import Use, budget
 from storage.time_slicing import paced
 from storage.vfs import Buffer
 
@@ -48,11 +49,9 @@ class Scanner:
         self._leader_epoch = -1
         self._note_open()
 
-    def add(
-        self, batches: Buffer, timestamp_ms: int, load: Callable[[int], None] = lambda _: None
-    ) -> Extent:
+    def add(self, batches: Buffer, timestamp_ms: int, *, is_checked: bool = False) -> Extent:
         """Append the extent of one or more whole batches, and return it without a location.
-        `load` is called with a position before any byte below it is used.
+        `is_checked`: the caller has compared their CRCs.
 
         DecodeError: a batch is damaged or out of order. The scanner is then of no more use.
         """
@@ -61,10 +60,8 @@ class Scanner:
         # Deleting records may have cut into the very first batch.
         offset = partition.end_offset if len(partition.extents) > 1 else 0
         max_timestamp, size = -1, 0
-        load(HEADER_SIZE)
         for position, header in paced(iter_headers(batches)):
-            load(position + header.size + HEADER_SIZE)
-            if not crc_matches(batches, position, header):
+            if not (is_checked or crc_matches(batches, position, header)):
                 raise DecodeError(f"the batch at offset {header.base_offset} has a wrong CRC")
             if header.base_offset < offset or 0 <= header.leader_epoch < self._leader_epoch:
                 raise DecodeError(f"the batch at offset {header.base_offset} is out of order")
@@ -172,6 +169,8 @@ class Packer:
         self.size = 0
         """Of the object that is filling."""
         self._store = store
+        share_bytes = budget.bytes_for(Use.ARCHIVE_UPLOADS) // 4  # two packers, two objects each
+        self._object_bytes_max = min(store.object_bytes_max, share_bytes)
         self._new_key = new_key
         self._spare = spare
         self._key = ""
@@ -184,10 +183,10 @@ class Packer:
 
     async def reserve(self, size: int) -> memoryview:
         """The place of the next bytes. Fill it and call `add_reserved`, or forget it."""
-        if self.size + size > self._store.object_bytes_max:
+        if self.size + size > self._object_bytes_max:
             await self.end_object()
         if self._buffer is None:
-            capacity = max(size, self._store.object_bytes_max)
+            capacity = max(size, self._object_bytes_max)
             self._buffer = self._spare.take(capacity) if self._spare else _new_buffer(capacity)
         return memoryview(self._buffer)[self.size : self.size + size]
 

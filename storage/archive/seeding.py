@@ -107,7 +107,7 @@ class Seed:
     def append(self, key: str, data: bytes) -> None:
         """Append the batches of an extent of the object `key`. Raises DamagedObject."""
         try:
-            if batches := _renumbered(data, self._log.log_end_offset):
+            if batches := renumbered(data, self._log.log_end_offset):
                 self._log.append_as_follower(memoryview(batches))
         except DecodeError as error:
             raise DamagedObject(key, f"has a damaged batch: {error}") from error
@@ -169,7 +169,7 @@ class Seed:
                 self._logs.vfs.rmtree(self._folder)
 
 
-def _renumbered(data: bytes, from_offset: int) -> bytearray:
+def renumbered(data: bytes, from_offset: int) -> bytearray:
     """The batches that end after `from_offset`, with new producer ids. Raises DecodeError."""
     batches = bytearray()
     source = memoryview(data)

@@ -1,7 +1,8 @@
 """One compaction pass over a log: reads the sealed segments, and writes cleaned ones beside them.
 
-The pass first collects the keys of the dirty part, as many as the memory allows. It then filters
-all segments up to that point, and merges small ones. Each cleaned segment is synced and reported.
+The pass first collects the keys of the dirty part (latest_offsets.py). It then filters all segments
+up to there, and merges small ones. It checks every batch that it reads, so damage never decides
+about a record and never receives a new checksum. Each cleaned segment is synced and reported.
 The log then puts it in place (swap.py), and may do so while the pass continues. A pass that is
 killed leaves `*.cleaned` files, which the next pass or the next start removes.
 
@@ -11,22 +12,25 @@ This runs in a separate process (worker.py), and in tests on a file system in me
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from ottla.core.errors import DecodeError
-from ottla.record.batch import BatchHeader, read_header
+from ottla.record.batch import BatchHeader, crc_matches, read_header
 from ottla.record.compression import Buffer
 from storage import names
+from storage.checked_batches import Batches
 from storage.compaction import swap
-from storage.compaction.filter import BatchFilter, KeyMap, TransactionFilter, note_keys
+from storage.compaction.filter import BatchFilter, TransactionFilter, note_keys
 from storage.compaction.job import CleanedSegment, CompactionJob, Damaged, Finished, Outcome, Source
+from storage.compaction.latest_offsets import KeyMap, LatestOffsets, SortedKeys
+from storage.errors import DISK_FULL
 from storage.indexes import OFFSET_ENTRY_SIZE, RELATIVE_OFFSET_MAX
 from storage.markers import read_marker
-from storage.scan import read_batches
 from storage.segment import Segment
+from storage.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs, VfsFile
 
-_WRITE_BYTES = 1 << 20
+_CHUNK_BYTES = 1 << 20
 
 
 def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
@@ -35,10 +39,10 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
     If the log is damaged, the last outcome is Damaged instead. Raises OSError if the disk fails, or
     if a source segment was deleted meanwhile.
     """
+    reader = _Reader(vfs, job)
     try:
-        keys = KeyMap(job.keys_max)
-        keys_end = _collect_keys(vfs, job, keys)
-        if keys_end == job.dirty_offset:
+        keys, keys_end = _find_latest(vfs, job, reader)
+        if keys_end <= job.dirty_offset < job.end_offset:
             yield Finished(job.dirty_offset, 0, 0, 0, 0)
             return
         batches = BatchFilter(
@@ -47,20 +51,48 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
             TransactionFilter(job.aborted, job.sources[0].base_offset),
             job.producers,
             timestamp_ms=job.timestamp_ms,
-            keeps_tombstones=job.keeps_tombstones,
             delete_retention_ms=job.delete_retention_ms,
+            limits=job.limits,
         )
+        aborted = {one.last_offset: one for one in job.aborted}
         bytes_before = bytes_after = 0
         for group in groups(job, keys_end):
-            cleaned = _clean_group(vfs, job, group, batches)
+            cleaned = _clean_group(vfs, job, group, reader, batches, aborted)
             bytes_before += sum(source.size for source in group)
             bytes_after += cleaned.size
             yield cleaned
-        yield Finished(
-            keys_end, bytes_before, bytes_after, batches.records_before, batches.records_after
-        )
+        records = batches.records_before, batches.records_after
+        yield Finished(keys_end, bytes_before, bytes_after, *records, batches.pending)
     except DecodeError as error:
-        yield Damaged(str(error))
+        yield Damaged(str(error), reader.source.base_offset, reader.source.next_offset)
+
+
+class _Reader:
+    """Reads checked batches, with one open file. `source` is the segment that it read last."""
+
+    def __init__(self, vfs: Vfs, job: CompactionJob) -> None:
+        self._vfs = vfs
+        self._job = job
+        self.source = job.sources[0]
+
+    def read(self, sources: Iterable[Source]) -> Iterator[tuple[bytes, BatchHeader]]:
+        """Raises DecodeError at a batch that contradicts its CRC, its neighbours or the epochs."""
+        for source in sources:
+            self.source = source
+            path = _path(self._job, source.base_offset) + names.LOG_SUFFIX
+            batches = Batches(
+                self._vfs.open(path, OpenMode.READ),
+                source.size,
+                source.base_offset,
+                source.next_offset,
+                epochs=self._job.epochs,
+                window_bytes=_CHUNK_BYTES,
+            )
+            for position, header in batches.walk():
+                batch = bytes(batches.read(position, header.size))  # possibly a second read
+                if not isinstance(header, BatchHeader) or not crc_matches(batch, 0, header):
+                    raise DecodeError(f"the batch at byte {position} of {path} has changed")
+                yield batch, header
 
 
 def groups(job: CompactionJob, end_offset: int) -> list[list[Source]]:
@@ -85,55 +117,87 @@ def groups(job: CompactionJob, end_offset: int) -> list[list[Source]]:
     return found
 
 
-def _collect_keys(vfs: Vfs, job: CompactionJob, keys: KeyMap) -> int:
-    """Fill the map. Returns the offset (exclusive) up to which it contains all keys."""
-    transactions = TransactionFilter(job.aborted, job.dirty_offset)
-    end_offset = job.dirty_offset
-    for source in job.sources:
-        if source.next_offset <= job.dirty_offset:
+def _find_latest(vfs: Vfs, job: CompactionJob, reader: _Reader) -> tuple[LatestOffsets, int]:
+    """Return the last offsets of the keys, and the offset (exclusive) up to which all are known.
+
+    If neither the memory nor the disk has room for all keys, the pass covers only the first ones.
+    """
+    keys: LatestOffsets = KeyMap(job.keys_max)
+    keys_end = _collect_keys(job, reader, keys, job.dirty_offset)
+    if keys_end >= min(job.end_offset, job.sources[-1].next_offset) or not job.sort_bytes_max:
+        return keys, keys_end
+    base_offset = job.sources[0].base_offset
+    try:
+        keys = SortedKeys(_unnamed_file(vfs, job), job.keys_max, job.sort_bytes_max)
+        if (sorted_end := _collect_keys(job, reader, keys, base_offset)) > keys_end:
+            keys.finish()
+            return keys, sorted_end
+    except OSError as error:
+        if error.errno not in DISK_FULL:
+            raise
+    keys = KeyMap(job.keys_max)
+    return keys, _collect_keys(job, reader, keys, job.dirty_offset)
+
+
+def _collect_keys(
+    job: CompactionJob, reader: _Reader, keys: LatestOffsets, first_offset: int
+) -> int:
+    """Fill `keys`. Returns the offset (exclusive) up to which it contains all keys."""
+    transactions = TransactionFilter(job.aborted, first_offset)
+    end_offset = first_offset
+    for batch, header in reader.read(one for one in job.sources if one.next_offset > first_offset):
+        if header.next_offset <= first_offset:
             continue
-        for batch, header in _batches_of(vfs, job.folder, source):
-            if header.next_offset <= job.dirty_offset:
-                continue
-            if header.is_control:
-                marker = read_marker(batch, 0, header)
-                transactions.has_served(header, marker.control_type if marker else None)
-            elif not transactions.is_aborted(header) and not note_keys(
-                keys, batch, header, job.dirty_offset
-            ):
-                return max(end_offset, header.base_offset)
-            end_offset = header.next_offset
-        end_offset = source.next_offset
+        if header.base_offset >= job.end_offset:
+            return max(end_offset, job.end_offset)
+        if header.is_control:
+            marker = read_marker(batch, 0, header)
+            transactions.has_served(header, marker.control_type if marker else None)
+        elif not transactions.is_aborted(header) and not note_keys(
+            keys, batch, header, first_offset
+        ):
+            return max(end_offset, header.base_offset)
+        end_offset = header.next_offset
     return end_offset
 
 
 def _clean_group(
-    vfs: Vfs, job: CompactionJob, group: Sequence[Source], batches: BatchFilter
+    vfs: Vfs,
+    job: CompactionJob,
+    group: Sequence[Source],
+    reader: _Reader,
+    batches: BatchFilter,
+    aborted: Mapping[int, AbortedTransaction],
 ) -> CleanedSegment:
-    """Write the remaining records of some sources as one segment, synced with its indexes."""
+    """Write the remaining records of some sources as one segment, synced with its indexes.
+
+    The keys of `aborted` are the offsets of the markers.
+    """
     base_offset, next_offset = group[0].base_offset, group[-1].next_offset
-    path = os.path.join(job.folder, names.segment_name(base_offset))
-    swap.discard(vfs, path)
+    swap.discard(vfs, _path(job, base_offset))
     out = _Output(vfs, job, base_offset)
-    markers_kept: set[int] = set()
-    for source in group:
-        for batch, header in _batches_of(vfs, job.folder, source):
-            # The last batch must stay, since it marks where the segment ends and the next one
-            # begins.
-            kept = batches.apply(batch, header, must_stay=header.next_offset == next_offset)
-            if kept is not None:
-                out.write(kept)
-                if header.is_control:
-                    markers_kept.add(header.last_offset)
+    entries = []
+    leader_epoch = job.epochs[0][0] if len(job.epochs) == 1 else None
+    for batch, header in reader.read(group):
+        # The last batch must stay, since it marks where the segment ends and the next one begins.
+        # So must the first of a leader epoch. A copy of this log learns the epochs from the
+        # batches, and needs them to find where an absent replica has diverged.
+        must_stay = header.next_offset == next_offset or header.leader_epoch != leader_epoch
+        leader_epoch = header.leader_epoch
+        kept = batches.apply(batch, header, must_stay=must_stay)
+        if kept is not None:
+            out.write(kept)
+            # An entry without its marker would make readers skip all later records of its producer.
+            if header.last_offset in aborted and read_header(kept).is_control:
+                entries.append(aborted[header.last_offset])
     segment = out.segment_written()
-    # An entry without its marker would make readers skip all later records of its producer.
-    for aborted in job.aborted:
-        if aborted.last_offset in markers_kept:
-            segment.transactions.append(aborted)
+    for entry in entries:
+        segment.transactions.append(entry)
     segment.seal()
     segment.flush()
     _ensure_synced(vfs, segment.file_path(names.TRANSACTION_INDEX_SUFFIX))
-    return CleanedSegment(base_offset, next_offset, segment.size)
+    removed_offset = batches.removed_offset if batches.removed_offset > base_offset else 0
+    return CleanedSegment(base_offset, next_offset, segment.size, removed_offset)
 
 
 class _Output:
@@ -152,7 +216,7 @@ class _Output:
     def write(self, batch: Buffer) -> None:
         self._pending.append(batch)
         self._pending_bytes += len(batch)
-        if self._pending_bytes >= _WRITE_BYTES:
+        if self._pending_bytes >= _CHUNK_BYTES:
             self._write_pending()
 
     def segment_written(self) -> Segment:
@@ -167,10 +231,16 @@ class _Output:
         self._pending_bytes = 0
 
 
-def _batches_of(vfs: Vfs, folder: str, source: Source) -> Iterator[tuple[bytes, BatchHeader]]:
-    path = os.path.join(folder, names.segment_name(source.base_offset)) + names.LOG_SUFFIX
-    file: VfsFile = vfs.open(path, OpenMode.READ)
-    return read_batches(file, 0, source.size)
+def _path(job: CompactionJob, base_offset: int) -> str:
+    return os.path.join(job.folder, names.segment_name(base_offset))
+
+
+def _unnamed_file(vfs: Vfs, job: CompactionJob) -> VfsFile:
+    """Return an empty file on the log's disk, whose space is freed when the process ends."""
+    path = os.path.join(job.folder, "keys" + names.TEMPORARY_SUFFIX)
+    file = vfs.open(path, OpenMode.CREATE)
+    vfs.unlink(path)
+    return file
 
 
 def _ensure_synced(vfs: Vfs, path: str) -> None:

@@ -1,11 +1,12 @@
 """Background compaction: chooses the log that is due, runs a pass, and puts its segments in place.
 
-Only one pass runs at a time. Overdue logs come first, then the log with the highest dirty ratio.
-The pass runs in another process. Its results replace their sources one by one.
+Two passes can run at a time: one for internal topics and one for all others. So a large topic never
+delays `__consumer_offsets`. Overdue logs come first, then the log with the highest dirty ratio.
+A pass runs in another process. Its results replace their sources one by one.
 
 If a pass fails, the log keeps the segments that were not yet replaced. A retry follows after a
-pause that grows with each failure. Damaged data takes the log offline, as it does for any other
-read.
+pause that grows with each failure. A log with damage is left alone until it is repaired. A pass and
+a repair exclude each other by `Log.is_rewritten`.
 """
 
 from __future__ import annotations
@@ -16,9 +17,10 @@ import logging
 import os
 import sys
 import time
+from bisect import bisect_left
 from collections.abc import AsyncGenerator, Callable, Container, Iterable, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Protocol, TypeAlias
 
@@ -26,7 +28,7 @@ from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ProtocolError
 from storage import names
 from storage.compaction import swap
-from storage.compaction.filter import KEY_BYTES
+from storage.compaction.deletions import ALONE, Limits
 from storage.compaction.job import (
     CleanedSegment,
     CompactionJob,
@@ -37,11 +39,22 @@ from storage.compaction.job import (
     Source,
     decode_outcome,
 )
-from storage.config import NEVER, LogConfig
+from storage.compaction.latest_offsets import KEY_BYTES
+from storage.compaction.plan import (
+    CompactionPlan,
+    SegmentFacts,
+    offset_for_deletions,
+    plan_compaction,
+)
+from storage.config import NEVER
 from storage.log import Log
+from storage.lookups import when_cached
+from storage.memory import budget
 from storage.reclaiming import replace_segments
 from storage.retention import Hold
 from storage.segment import Segment
+from storage.time_slicing import for_each
+from storage.transaction_index import AbortedTransaction
 from storage.vfs import Vfs
 from storage.work_counts import WorkCounts
 
@@ -56,84 +69,16 @@ _START_WORKER = (
 """Finds this package by its path, since it may be in a folder that is not on the default path."""
 _RETRY_MS_MIN = 1_000  # short, since a failure may be an accident; each further one doubles it
 _RETRY_MS_MAX = 3_600_000
+_CHANGED = "the log was changed or found damaged meanwhile"
+_SLICE_OFFSETS_MIN = 10_000
+_SLICES_MAX = 256
+_WATCH_SECONDS = 0.5
+_INTERNAL_SHARE = 4  # internal topics have a quarter of the memory for keys
 _LINE_BYTES_MAX = 1 << 16
 _ERROR_BYTES_MAX = 1 << 16
 
 RunJob: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome, None]]
 """Runs a job elsewhere. Raises OSError if that fails."""
-
-# Decides whether a log needs a compaction pass, and over which part (KIP-58, KIP-354). Pure.
-
-
-@dataclass(frozen=True, slots=True)
-class SegmentFacts:
-    """The facts about a segment that the plan needs. Timestamps are wall time in ms, or None.
-
-    `settled` means that the segment is sealed and synced, so that it may be replaced.
-    `first_timestamp_ms` is the max timestamp of the first batch, or the creation time of the
-    segment. `last_timestamp_ms` is the timestamp of the newest record.
-    """
-
-    source: Source
-    settled: bool
-    first_timestamp_ms: int | None
-    last_timestamp_ms: int | None
-
-
-@dataclass(frozen=True, slots=True)
-class CompactionPlan:
-    """The part of a log to compact.
-
-    `dirty_ratio` is the share of bytes that no pass has read yet.
-    """
-
-    sources: tuple[Source, ...]
-    dirty_offset: int
-    dirty_ratio: float
-    overdue: bool
-
-
-def plan_compaction(
-    segments: Sequence[SegmentFacts],
-    config: LogConfig,
-    *,
-    clean_offset: int,
-    last_stable_offset: int,
-    timestamp_ms: int,
-) -> CompactionPlan | None:
-    """Plan a pass over a log. Returns None if nothing is new, or if too little is.
-
-    A pass leaves out the active segment, everything at or above the last stable offset, and records
-    younger than `min.compaction.lag.ms`. A record older than `max.compaction.lag.ms` makes the log
-    due whatever its dirty ratio is.
-    """
-    sources: list[Source] = []
-    clean_bytes = dirty_bytes = 0
-    overdue = False
-    for segment in segments[:-1]:
-        source = segment.source
-        if not segment.settled or source.next_offset > last_stable_offset:
-            break
-        newest = segment.last_timestamp_ms
-        lag_ms = config.min_compaction_lag_ms
-        if lag_ms and newest is not None and timestamp_ms - newest < lag_ms:
-            break
-        sources.append(source)
-        if source.next_offset <= clean_offset:
-            clean_bytes += source.size
-            continue
-        dirty_bytes += source.size
-        oldest = segment.first_timestamp_ms
-        if oldest is not None and timestamp_ms - oldest > config.max_compaction_lag_ms:
-            overdue = True
-    if not dirty_bytes:
-        return None
-    dirty_ratio = dirty_bytes / (clean_bytes + dirty_bytes)
-    if dirty_ratio < config.min_cleanable_dirty_ratio and not overdue:
-        return None
-    return CompactionPlan(
-        tuple(sources), max(clean_offset, sources[0].base_offset), dirty_ratio, overdue
-    )
 
 
 class Logs(Protocol):
@@ -146,6 +91,7 @@ class Logs(Protocol):
 
 async def run_in_process(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
     """Run a job in a child process, which is killed when the iterator is closed."""
+    encoded = await asyncio.to_thread(job.encode)
     process = await asyncio.create_subprocess_exec(
         sys.executable,
         *("-I", "-c", _START_WORKER, str(Path(__file__).parents[2]), str(os.getpid())),
@@ -161,7 +107,7 @@ async def run_in_process(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
         # The process may have ended already (uvloop raises RuntimeError). Its exit code is checked
         # below.
         with contextlib.suppress(RuntimeError, ConnectionError):
-            stdin.write(job.encode().encode("ascii") + b"\n")
+            stdin.write(encoded.encode("ascii") + b"\n")
             await stdin.drain()
             stdin.close()
         while line := await stdout.readline():
@@ -180,7 +126,8 @@ async def run_in_process(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
 class Compactor:
     """Compacts the logs of a broker.
 
-    `dedupe_buffer_bytes` limits the memory for the keys of a pass.
+    `dedupe_buffer_bytes` limits the memory for the keys of both passes together. `limits`
+    returns what the other replicas of a log allow and need.
     """
 
     def __init__(
@@ -190,6 +137,7 @@ class Compactor:
         clock: Clock,
         *,
         run_job: RunJob = run_in_process,
+        limits: Callable[[Log], Limits] = lambda _: ALONE,
         backoff_ms: int = BACKOFF_MS,
         dedupe_buffer_bytes: int = DEDUPE_BUFFER_SIZE,
     ) -> None:
@@ -197,21 +145,27 @@ class Compactor:
         self._vfs = vfs
         self._clock = clock
         self._run_job = run_job
+        self._limits = limits
         self.configure(backoff_ms=backoff_ms, dedupe_buffer_bytes=dedupe_buffer_bytes)
         self.counts = WorkCounts()
-        self._one_pass = asyncio.Lock()
+        self._one_pass = {is_internal: asyncio.Lock() for is_internal in (True, False)}
         self._paused: dict[Log, tuple[int, int]] = {}  # (end as `now_ms`, length in ms)
 
     def configure(self, *, backoff_ms: int, dedupe_buffer_bytes: int) -> None:
         """Change the settings. They apply from the next pass and the next pause on."""
         self._backoff_ms = backoff_ms
-        self._keys_max = max(1, dedupe_buffer_bytes // KEY_BYTES)
+        self._dedupe_buffer_bytes = dedupe_buffer_bytes
 
     async def run(self) -> None:
         """Compact the logs that are due until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            for is_internal in self._one_pass:
+                group.create_task(self._run(is_internal))
+
+    async def _run(self, is_internal: bool) -> None:
         while True:
             await asyncio.sleep(self.idle_ms() / 1000)
-            while await self.compact_one():
+            while (is_internal or not budget.is_short) and await self._compact_one(is_internal):
                 pass
 
     def idle_ms(self) -> int:
@@ -222,63 +176,147 @@ class Compactor:
 
     async def compact_one(self, among: Container[Log] | None = None) -> bool:
         """Run a pass over the log that needs it most. Returns whether any log needed one."""
-        async with self._one_pass:
-            return await self._compact_one(among)
+        return await self._compact_one(True, among) or await self._compact_one(False, among)
 
-    async def _compact_one(self, among: Container[Log] | None) -> bool:
-        now_ms = self._clock.now_ms()
-        logs = list(self._logs.logs())
-        self._paused = {log: pause for log, pause in self._paused.items() if log in logs}
-        best: tuple[Log, CompactionPlan] | None = None
-        for log in logs:
-            if not (log.config.compacts and log.usable and (among is None or log in among)):
-                continue
-            if log.is_rewritten or self._paused.get(log, (now_ms, 0))[0] > now_ms:
-                continue
+    async def _compact_one(self, is_internal: bool, among: Container[Log] | None = None) -> bool:
+        async with self._one_pass[is_internal]:
+            self._paused = {log: pause for log, pause in self._paused.items() if log.usable}
+            logs = [
+                log
+                for log in self._logs.logs()
+                if log.config.compacts
+                and _is_internal(log) == is_internal
+                and (among is None or log in among)
+            ]
+            log = await self._choose(logs)
+            if log is None or (plan := self._plan(log)) is None:  # it may have changed meanwhile
+                return False
+            log.is_rewritten = True
             try:
-                plan = self._plan(log)
-            except (OSError, DecodeError) as error:
-                logger.warning("compaction of %s cannot read a segment: %s", log.folder, error)
-                self._pause(log)
-                continue
-            if plan is not None and (best is None or _urgency(plan) > _urgency(best[1])):
-                best = (log, plan)
-        if best is None:
-            return False
-        log, plan = best
-        log.is_rewritten = True
+                await self._compact(log, plan)
+            finally:
+                log.is_rewritten = False
+            return True
+
+    async def _choose(self, logs: Sequence[Log]) -> Log | None:
+        unprepared: list[Log] = []
+        urgencies: dict[Log, tuple[bool, float]] = {}
+
+        def rate(log: Log) -> None:
+            if (plan := self._plan(log)) is not None:
+                urgencies[log] = (plan.overdue, plan.dirty_ratio)
+
+        def consider(log: Log) -> None:
+            if self._is_ready(log) and (self._must_seal(log) or _without_age(log)):
+                unprepared.append(log)
+            else:
+                rate(log)
+
+        await for_each(logs, consider)
+        for log in unprepared:
+            await self._prepare(log)
+            rate(log)
+        return max(urgencies, key=urgencies.__getitem__, default=None)
+
+    async def _prepare(self, log: Log) -> None:
+        """Do what the plan needs of the disk."""
         try:
-            await self._compact(log, plan)
-        finally:
-            log.is_rewritten = False
-        return True
+            if self._must_seal(log):
+                log.seal(log.active_segment)
+                await asyncio.to_thread(log.flush_sealed)
+            for segment in _without_age(log):
+                try:
+                    await when_cached(partial(_load_age, log, segment))
+                except DecodeError:
+                    log.damage.suspect(segment.base_offset, segment.next_offset)
+                    raise
+        except (OSError, DecodeError, ProtocolError) as error:
+            logger.warning("compaction of %s cannot read a segment: %s", log.folder, error)
+            self._pause(log)
+
+    def _is_ready(self, log: Log) -> bool:
+        now_ms = self._clock.now_ms()
+        return (
+            _may_compact(log)
+            and not log.is_rewritten
+            and self._paused.get(log, (now_ms, 0))[0] <= now_ms
+            and log.log_end_offset >= log.deletions.removed.end_offset  # else an unfinished copy
+        )
+
+    def _must_seal(self, log: Log) -> bool:
+        """Whether another replica waits for the compaction of records in the active segment."""
+        wanted_offset = self._limits(log).wanted_offset
+        return log.active_segment.base_offset < wanted_offset <= self._stable_offset(log)
+
+    def _stable_offset(self, log: Log) -> int:
+        high_watermark = self._logs.high_watermark(log)
+        offsets = (
+            high_watermark,
+            log.producers.first_undecided_offset(high_watermark),
+            log.damage.replay_offset,
+            self._logs.hold(log).end_offset,
+        )
+        return min(offset for offset in offsets if offset is not None)
+
+    def _limits_of(self, log: Log) -> Limits:
+        """A deletion is never removed by the pass that applies it. Else a replica could copy the
+        record before that pass, and look for its tombstone afterwards."""
+        limits = self._limits(log)
+        end_offset = 0 if self._logs.hold(log).is_suspended else log.clean_offset
+        return limits._replace(
+            agreed_offset=min(limits.agreed_offset, end_offset),
+            overdue_offset=min(limits.overdue_offset, end_offset),
+        )
 
     def _plan(self, log: Log) -> CompactionPlan | None:
-        high_watermark = self._logs.high_watermark(log)
-        undecided = log.producers.first_undecided_offset(high_watermark)
-        stable_offset = high_watermark if undecided is None else undecided
-        config = log.config
+        if not self._is_ready(log):
+            return None
+        timestamp_ms = self._clock.timestamp_ms()
         return plan_compaction(
-            [
-                _facts(log, segment, config.max_compaction_lag_ms < NEVER)
-                for segment in log.segments
-            ],
-            config,
+            [_facts(log, segment) for segment in log.segments],
+            log.config,
             clean_offset=log.clean_offset,
-            last_stable_offset=min(stable_offset, self._logs.hold(log).end_offset),
-            timestamp_ms=self._clock.timestamp_ms(),
+            last_stable_offset=self._stable_offset(log),
+            timestamp_ms=timestamp_ms,
+            needed_offset=offset_for_deletions(
+                log.deletions.pending,
+                self._limits_of(log),
+                clean_offset=log.clean_offset,
+                timestamp_ms=timestamp_ms,
+            ),
         )
 
     async def _compact(self, log: Log, plan: CompactionPlan) -> None:
-        segments = log.segments[: len(plan.sources)]
+        segments, truncations = log.segments[: len(plan.sources)], log.truncations
         began = time.monotonic()
+
+        def is_valid() -> bool:
+            return _may_compact(log) and log.truncations == truncations
+
         try:
             # Sync the transaction markers first. If a power cut removed a marker after this pass,
             # the transaction would be undecided again. The pass may then have deleted older records
             # in favour of records that are not committed.
             await asyncio.to_thread(log.flush)
-            job = self._job(log, plan)
-            outcome = await self._take_outcomes(log, job, segments)
+            job = self._job(log, plan, await _aborted_transactions(log, plan))
+            outcome = await self._take_outcomes(log, job, segments, is_valid)
+            if isinstance(outcome, Damaged):
+                log.damage.suspect(outcome.base_offset, outcome.end_offset)
+                await log.damage.settled()
+                if log.damage.ranges:  # many repairs in a row must not lengthen the pause
+                    self._paused.pop(log, None)
+                raise OSError(outcome.message)
+            if outcome.clean_offset <= plan.dirty_offset < plan.end_offset:
+                raise OSError(
+                    f"a batch has more than the {job.keys_max} keys that there is memory for, and "
+                    "the disk has no room to sort them; raise log.cleaner.dedupe.buffer.size"
+                )
+            log.deletions.note_pending(outcome.pending)
+            # Sync the renames before the clean offset. Else a power cut could bring back records
+            # whose tombstones no pass applies again.
+            await asyncio.to_thread(log.flush_sealed)
+            if log.truncations != truncations or not log.usable:
+                raise OSError(_CHANGED)
         except (OSError, ProtocolError) as error:
             logger.warning(
                 "compaction of %s failed, and what it had not replaced is as it was: %s",
@@ -288,18 +326,6 @@ class Compactor:
             self._pause(log)
             if not log.writes.has_slow_steps:  # they may still need the files
                 await asyncio.to_thread(self._discard, log.folder, plan)
-            return
-        if isinstance(outcome, Damaged):
-            log.fail_damaged(DecodeError(outcome.message))
-            return
-        if outcome.clean_offset <= plan.dirty_offset:
-            logger.error(
-                "compaction of %s: a batch has more than the %d keys that there is memory for; "
-                "raise log.cleaner.dedupe.buffer.size",
-                log.folder,
-                self._keys_max,
-            )
-            self._pause(log)
             return
         self._paused.pop(log, None)
         counts = self.counts
@@ -321,24 +347,26 @@ class Compactor:
         )
 
     async def _take_outcomes(
-        self, log: Log, job: CompactionJob, segments: list[Segment]
+        self, log: Log, job: CompactionJob, segments: list[Segment], is_valid: Callable[[], bool]
     ) -> Finished | Damaged:
+        bases = [segment.base_offset for segment in segments]
         async with aclosing(self._run_job(job)) as outcomes:
-            async for outcome in outcomes:
-                if not isinstance(outcome, CleanedSegment):
-                    return outcome
-                sources = [
-                    segment
-                    for segment in segments
-                    if outcome.base_offset <= segment.base_offset < outcome.next_offset
-                ]
+            while isinstance(outcome := await _next_outcome(outcomes, is_valid), CleanedSegment):
+                first = bisect_left(bases, outcome.base_offset)
+                sources = segments[first : bisect_left(bases, outcome.next_offset)]
+                if outcome.removed_offset:
+                    log.deletions.note_removal(outcome.removed_offset)
                 if not sources or not await replace_segments(log, sources, outcome.size):
-                    raise OSError("its segments changed meanwhile")
-        raise OSError("the pass ended without a result")
+                    raise OSError(_CHANGED)
+        return outcome
 
-    def _job(self, log: Log, plan: CompactionPlan) -> CompactionJob:
-        config = log.config
-        end_offset = plan.sources[-1].next_offset
+    def _job(
+        self, log: Log, plan: CompactionPlan, aborted: Iterable[AbortedTransaction]
+    ) -> CompactionJob:
+        config, free_space = log.config, log.directory.free_space
+        keys_bytes = self._dedupe_buffer_bytes // _INTERNAL_SHARE
+        if not _is_internal(log):
+            keys_bytes = self._dedupe_buffer_bytes - keys_bytes
         return CompactionJob(
             folder=log.folder,
             sources=plan.sources,
@@ -347,14 +375,17 @@ class Compactor:
                 producer_id: LastBatch(last_offset, producer_epoch)
                 for producer_id, last_offset, producer_epoch in log.producers.last_batches()
             },
-            aborted=tuple(log.aborted_transactions(plan.sources[0].base_offset, end_offset)),
+            aborted=tuple(aborted),
             timestamp_ms=self._clock.timestamp_ms(),
             delete_retention_ms=config.delete_retention_ms,
             segment_bytes=config.segment_bytes,
             segment_index_bytes=config.segment_index_bytes,
             index_interval_bytes=config.index_interval_bytes,
-            keys_max=self._keys_max,
-            keeps_tombstones=self._logs.hold(log).is_suspended,
+            keys_max=max(1, keys_bytes // KEY_BYTES),
+            limits=self._limits_of(log),
+            end_offset=plan.end_offset,
+            epochs=tuple(log.epochs.entries),
+            sort_bytes_max=max(0, free_space.free - free_space.reserve) // 4,
         )
 
     def _discard(self, folder: str, plan: CompactionPlan) -> None:
@@ -370,15 +401,74 @@ class Compactor:
         self._paused[log] = (self._clock.now_ms() + pause_ms, pause_ms)
 
 
-def _urgency(plan: CompactionPlan) -> tuple[bool, float]:
-    return plan.overdue, plan.dirty_ratio
+async def _next_outcome(
+    outcomes: AsyncGenerator[Outcome, None], is_valid: Callable[[], bool]
+) -> Outcome:
+    """Raises OSError soon after the pass has become invalid, since a repair waits for its end."""
+    loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
+
+    def watch() -> None:
+        nonlocal timer
+        if is_valid():
+            timer = loop.call_later(_WATCH_SECONDS, watch)
+        else:
+            deadline.reschedule(loop.time())
+
+    outcome = None
+    timer = loop.call_later(_WATCH_SECONDS, watch)
+    try:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None) as deadline:
+                outcome = await anext(outcomes, None)
+    finally:
+        timer.cancel()
+    if not is_valid():
+        raise OSError(_CHANGED)
+    if outcome is None:
+        raise OSError("the pass ended without a result")
+    return outcome
 
 
-def _facts(log: Log, segment: Segment, with_first_timestamp: bool) -> SegmentFacts:
-    first = segment.load_first_timestamp() if with_first_timestamp else None
+async def _aborted_transactions(log: Log, plan: CompactionPlan) -> list[AbortedTransaction]:
+    """The log checks each index, and this waits while it rebuilds a damaged one."""
+    base_offset, end_offset = plan.sources[0].base_offset, plan.sources[-1].next_offset
+    step = max(_SLICE_OFFSETS_MIN, (end_offset - base_offset) // _SLICES_MAX)
+    found: dict[int, AbortedTransaction] = {}
+    for offset in range(base_offset, end_offset, step):
+        find = partial(log.aborted_transactions, offset, min(offset + step, end_offset))
+        found.update((one.last_offset, one) for one in await when_cached(find))
+        await asyncio.sleep(0)
+    return [found[offset] for offset in sorted(found)]
+
+
+def _is_internal(log: Log) -> bool:
+    return log.topic.startswith("__")
+
+
+def _may_compact(log: Log) -> bool:
+    return log.config.compacts and log.usable and not log.damage.ranges
+
+
+def _without_age(log: Log) -> list[Segment]:
+    """Return the segments whose first timestamp the plan needs, and that nobody has read yet."""
+    if log.config.max_compaction_lag_ms >= NEVER:
+        return []
+    dirty = (one for one in log.segments[:-1] if one.next_offset > log.clean_offset)
+    return [one for one in dirty if one.size and one.first_timestamp is None]
+
+
+def _load_age(log: Log, segment: Segment) -> None:
+    if not segment.removed:
+        segment.load_first_timestamp()
+        if not log.writes.has_slow_steps:
+            segment.drop_files()
+
+
+def _facts(log: Log, segment: Segment) -> SegmentFacts:
     return SegmentFacts(
         Source(segment.base_offset, segment.next_offset, segment.size),
         segment.sealed and not segment.dirty and segment.next_offset <= log.recovery_point,
-        log.time_of(segment, first),
+        log.time_of(segment, segment.first_timestamp),
         log.time_of(segment, segment.max_timestamp),
     )

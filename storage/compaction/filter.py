@@ -4,19 +4,20 @@ The rules are Kafka's, with KIP-534 for delete horizons:
 
 - A record stays if no later record has its key.
 - A tombstone stays until the delete horizon of its batch has passed. The first pass that finds the
-  tombstone sets the horizon to now + `delete.retention.ms`. With `keeps_tombstones`, no horizon
-  passes.
+  tombstone sets the horizon to now + `delete.retention.ms`.
+- A marker gets its horizon when the log has no batch of its transaction. Until the horizon,
+  consumers that lag need the marker to learn that the transaction ended.
+- After their horizon, both stay for as long as the `Limits` of the other replicas demand.
 - Records of aborted transactions and records without a key are removed.
 - The base offset, last offset, producer and sequence of a batch never change.
-- A batch without records is removed, with two exceptions. The last batch of an active producer
-  keeps its header, because the producer's sequence would otherwise be forgotten. So does a batch
-  that marks the end of a segment.
+- A batch without records is removed. The last batch of an active producer keeps its header, because
+  the producer's sequence would otherwise be forgotten. When the producer expires, that header
+  waits for the other replicas.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from hashlib import blake2b
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import (
@@ -31,27 +32,18 @@ from ottla.record.build import append_varint, empty_batch, pack_batch
 from ottla.record.compression import Buffer, Compression, compress, decompress
 from ottla.record.control import ControlRecordType, control_record_type
 from ottla.record.spans import RecordSpan, iter_spans
+from storage.compaction.deletions import ALONE, Limits, Pending
 from storage.compaction.job import LastBatch
+from storage.compaction.latest_offsets import LatestOffsets
+from storage.config import NEVER
 from storage.transaction_index import AbortedTransaction
-
-_HASH_SIZE = 16
-KEY_BYTES = 176
-"""The measured memory of one entry: 64 for the key, 32 for the offset, and a share of the table."""
-
-# The last offset of each key in the part of a log that is compacted, in limited memory.
-#
-# A long key is stored as a 128-bit hash. If two keys had the same hash, a record would be lost. For
-# a billion keys, the odds of that are one in 10^21. (Kafka stores MD5 sums, even for short keys.)
-
-# Finds batches of aborted transactions, and markers that are not needed any longer. Pure.
-#
-# A pass removes the records of an aborted transaction as soon as it finds them. A marker may be
-# removed when the log has no records of its transaction, and then only after `delete.retention.ms`
-# (KIP-534). Until then, consumers that lag need the marker to learn that the transaction ended.
 
 
 class TransactionFilter:
-    """Receives the batches of a pass in order, from `first_offset` (inclusive) on."""
+    """Finds the batches of aborted transactions, and the markers that no batch needs.
+
+    It receives the batches of a pass in order, from `first_offset` (inclusive) on.
+    """
 
     __slots__ = ("_aborted", "_committed", "_waiting")
 
@@ -91,33 +83,6 @@ class TransactionFilter:
             self._aborted[waiting.pop().producer_id] = False
 
 
-class KeyMap:
-    """Maps keys to their last offsets. Once it has `keys_max` keys, it accepts no new ones."""
-
-    __slots__ = ("_keys_max", "_offsets")
-
-    def __init__(self, keys_max: int) -> None:
-        self._offsets: dict[bytes, int] = {}
-        self._keys_max = keys_max
-
-    def __len__(self) -> int:
-        return len(self._offsets)
-
-    def put(self, key: bytes, offset: int) -> bool:
-        """Store a later offset of a key. Returns False if there is no room for a new key."""
-        short = key if len(key) < _HASH_SIZE else blake2b(key, digest_size=_HASH_SIZE).digest()
-        if len(self._offsets) >= self._keys_max and short not in self._offsets:
-            return False
-        self._offsets[short] = offset
-        return True
-
-    def last_offset(self, key: bytes) -> int | None:
-        """Return the last offset of a key, or None if the key is unknown."""
-        return self._offsets.get(
-            key if len(key) < _HASH_SIZE else blake2b(key, digest_size=_HASH_SIZE).digest()
-        )
-
-
 class BatchFilter:
     """The filter of one pass.
 
@@ -126,28 +91,32 @@ class BatchFilter:
 
     __slots__ = (
         "_delete_retention_ms",
-        "_keeps_tombstones",
         "_keys",
         "_keys_end",
+        "_limits",
         "_producers",
         "_timestamp_ms",
         "_transactions",
+        "_with_batches",
+        "pending",
         "records_after",
         "records_before",
+        "removed_offset",
     )
 
     def __init__(
         self,
-        keys: KeyMap,
+        keys: LatestOffsets,
         keys_end: int,
         transactions: TransactionFilter,
         producers: Mapping[int, LastBatch],
         *,
         timestamp_ms: int,
         delete_retention_ms: int,
-        keeps_tombstones: bool = False,
+        limits: Limits = ALONE,
     ) -> None:
-        self._keeps_tombstones = keeps_tombstones
+        self._limits = limits
+        self._with_batches: set[int] = set()  # producers whose current transaction keeps a batch
         self._keys = keys
         self._keys_end = keys_end
         self._transactions = transactions
@@ -156,64 +125,110 @@ class BatchFilter:
         self._delete_retention_ms = delete_retention_ms
         self.records_before = 0
         self.records_after = 0
+        self.pending = Pending()
+        self.removed_offset = 0
+        """The offset after the last batch that has lost an expired tombstone or marker."""
 
     def apply(self, batch: bytes, header: BatchHeader, *, must_stay: bool) -> Buffer | None:
         """Return what stays of a batch: the batch itself, a smaller copy, or None.
 
-        Raises DecodeError if the batch is damaged.
+        With `must_stay`, at least an empty batch keeps its offsets and its leader epoch. Raises
+        DecodeError if the batch is damaged.
         """
         self.records_before += header.record_count
-        kept = self._apply(batch, header, must_stay or self._is_last_of_producer(header))
+        keeps_header = must_stay and (header.is_control or header.producer_id < 0)
+        kept = self._apply(batch, header, keeps_header or self._is_last_of_producer(header))
+        if kept is None and must_stay:
+            # Without a producer: it must not open a transaction whose marker other replicas remove.
+            offsets = header.base_offset, header.last_offset
+            return empty_batch(*offsets, header.leader_epoch, max_timestamp=header.max_timestamp)
         if kept is batch:
             self.records_after += header.record_count
+        if kept is not None and header.is_transactional and not header.is_control:
+            self._with_batches.add(header.producer_id)
         return kept
 
     def _apply(self, batch: bytes, header: BatchHeader, must_stay: bool) -> Buffer | None:
-        horizon_ms = header.delete_horizon_ms
-        is_over = horizon_ms is not None and horizon_ms <= self._timestamp_ms
-        is_over &= not self._keeps_tombstones
+        if header.base_offset >= self._keys_end:
+            return batch
         if header.is_control:
-            has_served = self._transactions.has_served(header, _control_type(batch, header))
-            if has_served and is_over and not must_stay:
-                return None
-            if not (has_served and horizon_ms is None and header.record_count):
-                return batch
-            data, spans = _spans(batch, header)
-            return self._rebuilt(header, data, spans, self._new_horizon_ms())
+            return self._apply_to_marker(batch, header, must_stay)
         if self._transactions.is_aborted(header):
             return self._emptied(batch, header, must_stay)
         data, spans = _spans(batch, header)
-        base_offset = header.base_offset
-        kept = [span for span in spans if self._stays(span, base_offset, is_over)]
+        kept = [span for span in spans if self._is_latest(span, header.base_offset)]
+        if not all(span[5] for span in kept):
+            if self._removes_deletions(header):
+                kept = [span for span in kept if span[5]]
+            elif header.delete_horizon_ms is None:
+                return self._rebuilt(header, data, kept, self._new_horizon_ms())
         if not kept:
             return self._emptied(batch, header, must_stay)
-        has_tombstone = any(not span[5] for span in kept)
-        if has_tombstone and horizon_ms is None:
-            return self._rebuilt(header, data, kept, self._new_horizon_ms())
         return batch if len(kept) == len(spans) else self._rebuilt(header, data, kept, None)
 
-    def _stays(self, span: RecordSpan, base_offset: int, tombstones_go: bool) -> bool:
-        _, _, offset_delta, _, key, has_value = span
-        offset = base_offset + offset_delta
-        if offset >= self._keys_end:
+    def _apply_to_marker(self, batch: bytes, header: BatchHeader, must_stay: bool) -> Buffer | None:
+        control_type = _control_type(batch, header)
+        if control_type not in (ControlRecordType.ABORT, ControlRecordType.COMMIT):
+            return batch
+        keeps_batches = header.producer_id in self._with_batches
+        self._with_batches.discard(header.producer_id)
+        if not self._transactions.has_served(header, control_type):
+            if not (keeps_batches or must_stay):  # the next pass will set its horizon
+                self._note_pending(header, self._new_horizon_ms())
+            return batch
+        if not must_stay and self._removes_deletions(header):
+            return None
+        if header.delete_horizon_ms is not None:
+            return batch
+        return self._rebuilt(header, *_spans(batch, header), self._new_horizon_ms())
+
+    def _is_latest(self, span: RecordSpan, base_offset: int) -> bool:
+        offset, key = base_offset + span[2], span[4]
+        return offset >= self._keys_end or (key is not None and self._keys.is_latest(key, offset))
+
+    def _removes_deletions(self, header: BatchHeader) -> bool:
+        """Decide whether the batch loses its tombstones or its marker, and note the decision."""
+        horizon_ms = header.delete_horizon_ms
+        if (
+            horizon_ms is not None
+            and horizon_ms <= self._timestamp_ms
+            and header.next_offset <= self._keys_end
+            and self._replicas_allow(header, horizon_ms)
+        ):
+            self.removed_offset = header.next_offset
             return True
-        if key is None:
-            return False
-        last_offset = self._keys.last_offset(key)
-        if last_offset is not None and last_offset > offset:
-            return False
-        return has_value or not tombstones_go
+        self._note_pending(header, self._new_horizon_ms() if horizon_ms is None else horizon_ms)
+        return False
+
+    def _replicas_allow(self, header: BatchHeader, horizon_ms: int) -> bool:
+        limits = self._limits
+        return header.next_offset <= limits.agreed_offset or (
+            header.next_offset <= limits.overdue_offset
+            and self._timestamp_ms - horizon_ms >= limits.wait_ms_max
+        )
+
+    def _note_pending(self, header: BatchHeader, horizon_ms: int) -> None:
+        before = self.pending
+        if header.next_offset <= self._keys_end:
+            self.pending = Pending(
+                header.next_offset,
+                header.next_offset if horizon_ms <= self._timestamp_ms else before.expired_offset,
+                min(before.first_horizon_ms, horizon_ms),
+                max(before.last_horizon_ms, horizon_ms),
+            )
 
     def _is_last_of_producer(self, header: BatchHeader) -> bool:
         last = self._producers.get(header.producer_id)
         if last is None:
-            return False
+            is_emptied = header.producer_id >= 0 and not header.record_count
+            horizon_ms = header.max_timestamp + self._delete_retention_ms
+            return is_emptied and not self._replicas_allow(header, horizon_ms)
         if last.last_offset is None:
             return header.is_control and header.producer_epoch == last.producer_epoch
         return header.last_offset == last.last_offset
 
     def _new_horizon_ms(self) -> int:
-        return self._timestamp_ms + self._delete_retention_ms
+        return min(self._timestamp_ms + self._delete_retention_ms, NEVER)
 
     def _emptied(self, batch: bytes, header: BatchHeader, must_stay: bool) -> Buffer | None:
         if not must_stay:
@@ -267,7 +282,7 @@ class BatchFilter:
         )
 
 
-def note_keys(keys: KeyMap, batch: bytes, header: BatchHeader, first_offset: int) -> bool:
+def note_keys(keys: LatestOffsets, batch: bytes, header: BatchHeader, first_offset: int) -> bool:
     """Add the keys of a data batch from `first_offset` on to the map. Returns False if it is full.
 
     The map may then contain some of the batch's keys. The caller must still treat all offsets of

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from typing import TypeAlias
 
 from ottla.core.errors import DecodeError
+from storage.compaction.deletions import ALONE, Limits, Pending
+from storage.config import NEVER
 from storage.transaction_index import AbortedTransaction
 
 
@@ -49,7 +51,13 @@ class CompactionJob:
     segment_index_bytes: int
     index_interval_bytes: int
     keys_max: int
-    keeps_tombstones: bool = False
+    limits: Limits = ALONE
+    end_offset: int = NEVER
+    """Keys from this offset on are left to a later pass."""
+    epochs: tuple[tuple[int, int], ...] = ()
+    """(leader epoch, start offset), with which the batches must agree."""
+    sort_bytes_max: int = 0
+    """The disk space in which more than `keys_max` keys may be sorted."""
 
     def encode(self) -> str:
         return json.dumps(asdict(self))
@@ -65,6 +73,8 @@ class CompactionJob:
                 int(producer_id): LastBatch(**last)
                 for producer_id, last in fields["producers"].items()
             }
+            fields["limits"] = Limits(*fields["limits"])
+            fields["epochs"] = tuple(map(tuple, fields["epochs"]))
             return cls(**fields)
         except (ValueError, TypeError, KeyError, AttributeError) as error:
             raise DecodeError(f"cannot read a compaction job: {error}") from error
@@ -77,6 +87,8 @@ class CleanedSegment:
     base_offset: int
     next_offset: int
     size: int
+    removed_offset: int = 0
+    """The offset after the last expired tombstone or marker that it lacks, or 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,13 +100,16 @@ class Finished:
     bytes_after: int
     records_before: int
     records_after: int
+    pending: Pending = field(default_factory=Pending)
 
 
 @dataclass(frozen=True, slots=True)
 class Damaged:
-    """The result of a pass that found a damaged source. The log itself is damaged."""
+    """The result of a pass that found damage somewhere in [base_offset, end_offset)."""
 
     message: str
+    base_offset: int = 0
+    end_offset: int = NEVER
 
 
 Outcome: TypeAlias = CleanedSegment | Finished | Damaged
@@ -115,6 +130,8 @@ def decode_outcome(line: str | bytes) -> Outcome:
     """Decode what `encode_outcome` returned. Raises DecodeError if `line` is anything else."""
     try:
         fields = json.loads(line)
+        if "pending" in fields:
+            fields["pending"] = Pending(*fields["pending"])
         return _OUTCOMES[fields.pop("kind")](**fields)
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise DecodeError(f"cannot read the result of a compaction: {error}") from error

@@ -122,6 +122,7 @@ def _check_log(
                 stored=_stored(vfs, log, directory, stores),
                 in_use=bool(directory.in_use),
                 stopped_cleanly=stopped_cleanly,
+                kept_its_writes=directory.stop in ("running", "killed"),
                 kafka=kafka,
                 options=options,
                 progress=progress,

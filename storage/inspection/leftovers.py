@@ -6,12 +6,21 @@ import os
 from collections.abc import Collection, Iterator
 
 from storage import names
+from storage.compaction.deletions import STATE_FILE
 from storage.inspection import kafka_directory
 from storage.inspection.report import Severity
+from storage.scrubbing.state import STATE_NAME
 
 _FOR_RECOVERY = ("metadata.copy", "metadata.copy.previous", "quorum.mark")  # broker/node/recovery
 _KAFKAS_LOG_FILES = ("leader-epoch-checkpoint", "quorum-state")
 _KAFKAS_SNAPSHOTS = (".snapshot", ".checkpoint")  # of producers, of the cluster's metadata
+_OF_DAMAGE = {
+    names.DAMAGE_SUFFIX: (Severity.INFO, "damage was found at this offset; a start looks again"),
+    names.REPLAY_SUFFIX: (Severity.INFO, "a start reads the producers again from this offset"),
+    names.TORN_SUFFIX: (Severity.INFO, "an unfinished write that a start cut off; not used"),
+    names.CUT_SUFFIX: (Severity.WARNING, "damaged bytes that a start cut off; not used"),
+    names.GIVEN_UP_SUFFIX: (Severity.INFO, "damaged bytes that were given up; not used"),
+}
 
 Leftover = tuple[Severity, str, str]
 """Severity, name, explanation."""
@@ -25,7 +34,7 @@ def leftovers_of_log(found: Collection[str], bases: Collection[int]) -> Iterator
         stem, suffix = os.path.splitext(name)
         if name == names.PARTITION_METADATA or (suffix == names.LOG_SUFFIX and stem in segments):
             continue
-        if suffix in names.INDEX_SUFFIXES and stem in segments:
+        if name == STATE_FILE or (suffix in names.DERIVED_SUFFIXES and stem in segments):
             continue
         severity, message = _fate(name, stem, suffix, found)
         alike.setdefault((severity, message, suffix), []).append(name)
@@ -35,8 +44,12 @@ def leftovers_of_log(found: Collection[str], bases: Collection[int]) -> Iterator
 
 
 def _fate(name: str, stem: str, suffix: str, found: Collection[str]) -> tuple[Severity, str]:
-    if suffix in names.INDEX_SUFFIXES:
+    if suffix in _OF_DAMAGE:
+        return _OF_DAMAGE[suffix]
+    if suffix in names.DERIVED_SUFFIXES:
         return Severity.WARNING, "an index without its segment; removed at the next start"
+    if name == names.UNCLEAN:
+        return Severity.INFO, "the log was not opened since an unclean stop"
     if name == names.MOVING:
         what = "a copy that is to replace a log in another directory; the next start completes or"
         return Severity.INFO, f"{what} removes it"
@@ -59,7 +72,7 @@ def _fate(name: str, stem: str, suffix: str, found: Collection[str]) -> tuple[Se
 
 def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
     """Find leftovers among the names in a log directory."""
-    known = (names.META_PROPERTIES, names.STOP_MARK, names.LOCK, names.CHECKPOINTS)
+    known = (names.META_PROPERTIES, names.STOP_MARK, names.LOCK, names.CHECKPOINTS, STATE_NAME)
     for name in sorted(found):
         if name in known or names.parse_folder(name) is not None:
             continue

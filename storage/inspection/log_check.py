@@ -1,8 +1,8 @@
 """Checks one log's folder: its batches, its indexes, and its checkpoint.
 
 One pass reads all segments in the order of their offsets. A fault below the recovery point is an
-error. A fault above it is only a warning, because a start truncates the log there. Without
-checkpoints, every fault is an error.
+error. A fault above it is only a warning, because it may be an unfinished write. But only a power
+cut leaves a whole batch with a wrong CRC. Without checkpoints, every fault is an error.
 """
 
 from __future__ import annotations
@@ -11,11 +11,14 @@ import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
+from crc32c import crc32c
+
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import uuid_text
 from ottla.record.batch import BatchHeader
 from ottla.record.control import ControlRecordType
 from storage import marks, names
+from storage.compaction.deletions import STATE_FILE, decode_state
 from storage.indexes import RELATIVE_OFFSET_MAX
 from storage.inspection.batch_faults import has_keyless_record, header_faults, record_faults
 from storage.inspection.batches import HELD_BYTES_MAX, Damage, StoredBatch, walk_batches
@@ -26,7 +29,7 @@ from storage.inspection.report import LogReport, Severity
 from storage.inspection.segment_indexes import SegmentIndexes, Trust
 from storage.inspection.stored import StoredLog
 from storage.producers import ProducerState
-from storage.vfs import OpenMode, Vfs, VfsFile
+from storage.vfs import OpenMode, Vfs, VfsFile, read_file
 
 _GAPS_LOOKED_INTO_MAX = 64  # per segment, since each gap costs a decompression
 
@@ -52,6 +55,7 @@ class LogCheck:
       is new or its checkpoint was lost.
     - `in_use` means that a broker may be writing.
     - `stopped_cleanly` means that nothing was appended after the checkpoint. None means unknown.
+    - `kept_its_writes` means that the broker runs or was killed, and the page cache lost nothing.
     - `kafka` is set if the directory is Apache Kafka's.
     """
 
@@ -65,6 +69,7 @@ class LogCheck:
         stored: StoredLog | None,
         in_use: bool,
         stopped_cleanly: bool | None,
+        kept_its_writes: bool = False,
         kafka: KafkaDirectory | None = None,
         options: CheckOptions,
         progress: Progress = lambda count: None,
@@ -76,6 +81,7 @@ class LogCheck:
         self._in_use = in_use
         self._stopped_cleanly = bool(stopped_cleanly)
         self._killed = stopped_cleanly is False
+        self._kept_its_writes = kept_its_writes
         self._kafka = kafka
         self._options = options
         self._progress = progress
@@ -104,6 +110,7 @@ class LogCheck:
             if not self._vfs.exists(os.path.join(directory, names.META_PROPERTIES)):
                 severity = Severity.INFO  # a copy of a log, outside any broker's directory
             self._note(severity, path, message)
+        self._check_sums(found)
         snapshots = {}
         if self._kafka is not None:
             report.recovery_point = self._kafka.recovery_point(report.topic, report.partition)
@@ -138,6 +145,24 @@ class LogCheck:
             self._note(Severity.INFO, self._folder, message)
         self._check_points(has_segments=bool(bases))
         return report
+
+    def _check_sums(self, found: list[str]) -> None:
+        """Check the files beside the segments that have a checksum."""
+        for name in found:
+            path = os.path.join(self._folder, name)
+            try:
+                if name == STATE_FILE:
+                    decode_state(read_file(self._vfs, path))
+                elif name.endswith(names.TRANSACTION_SUM_SUFFIX):
+                    stored = read_file(self._vfs, path)
+                    index = os.path.splitext(path)[0] + names.TRANSACTION_INDEX_SUFFIX
+                    entries = read_file(self._vfs, index)[: int.from_bytes(stored[:4])]
+                    if stored != len(entries).to_bytes(4) + crc32c(entries).to_bytes(4):
+                        raise DecodeError("it does not match its transaction index")
+            except FileNotFoundError:
+                continue
+            except DecodeError as error:
+                self._note(Severity.WARNING, path, f"{error}; the broker replaces it")
 
     def _follow_from(self, offset: int, snapshots: Mapping[int, ProducerState | None]) -> None:
         """Start a new history at `offset`, since nothing is known about earlier batches."""
@@ -223,7 +248,11 @@ class LogCheck:
             else:
                 faults += record_faults(header, batch.data)
         for fault in faults:
-            self._fault(path, batch.position, header.base_offset, f"a batch is damaged: {fault}")
+            message = f"a batch is damaged: {fault}"
+            if self._kept_its_writes and not batch.crc_ok:
+                self._note(Severity.ERROR, path, message, batch.position, header.base_offset)
+            else:
+                self._fault(path, batch.position, header.base_offset, message)
 
     def _follow(
         self,
@@ -311,6 +340,8 @@ class LogCheck:
             self._note(Severity.ERROR, path, message, position, offset)
             return
         then = f"above the recovery point {point}: the next start truncates the log here"
+        if self._kept_its_writes:
+            then += " if no intact batch follows"
         if self._in_use:
             then += ", unless the broker is writing it at this moment"
         self._note(Severity.WARNING, path, f"{message}; {then}", position, offset)

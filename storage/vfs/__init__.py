@@ -26,6 +26,7 @@ from storage.vfs.page_cache import (
     write_uncached,
 )
 from storage.vfs.real import OsVfs
+from storage.vfs.uncached import read_file_uncached, read_uncached
 
 __all__ = [
     "Buffer",
@@ -39,8 +40,10 @@ __all__ = [
     "is_cached",
     "read_cached_into",
     "read_file",
+    "read_file_uncached",
     "read_if_cached",
     "read_into",
+    "read_uncached",
     "replace_file",
     "waiting_for_disk",
     "write_all",

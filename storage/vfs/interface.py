@@ -131,6 +131,10 @@ class Vfs(Protocol):
         """Return the size of the file system of `path` in bytes."""
         ...
 
+    def modified_ms(self, path: str) -> int | None:
+        """Return the wall time of the last write to a file, or None if it is unknown."""
+        ...
+
     def files_max(self) -> int:
         """Return how many files this process may have open."""
         ...

@@ -20,6 +20,7 @@ _FLAGS = {
     OpenMode.CREATE: os.O_RDWR | os.O_CREAT,
     OpenMode.CREATE_NEW: os.O_RDWR | os.O_CREAT | os.O_EXCL,
 }
+_PLAUSIBLE_MS = 10**12  # the year 2001; archives and images reset times to 1970 or 1980
 _pread = os.pread
 _pwrite = os.pwrite
 
@@ -161,6 +162,10 @@ class OsVfs:
     def total_bytes(self, path: str) -> int:
         found = os.statvfs(path)
         return found.f_blocks * found.f_frsize
+
+    def modified_ms(self, path: str) -> int | None:
+        modified_ms = os.stat(path).st_mtime_ns // 1_000_000
+        return modified_ms if modified_ms > _PLAUSIBLE_MS else None
 
     def files_max(self) -> int:
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -360,6 +360,13 @@ class LogMachine(RuleBasedStateMachine):
             if everything:
                 self.versions.clear()
 
+    @precondition(lambda self: not self.failed)
+    @rule(crash_in=st.none() | st.integers(0, 12))
+    def take_recovery_snapshot(self, crash_in: int | None) -> None:
+        if self._run(self.log.take_recovery_snapshot(), self.model, crash_in):
+            self.flushed = max(self.flushed, self.log.recovery_point)
+            self.checkpoint(commit=True)
+
     @rule(commit=st.booleans())
     def checkpoint(self, commit: bool) -> None:
         self.log.note_checkpoint()

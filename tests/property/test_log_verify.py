@@ -90,7 +90,7 @@ def inspect(folder: dict[str, bytes]) -> Findings:
 
 def test_as_it_was_written_it_is_sound() -> None:
     assert {name.rsplit(".")[-1] for name in FILES} == {
-        "index", "log", "metadata", "timeindex", "txnindex",
+        "index", "log", "metadata", "timeindex", "txnindex", "txnsum",
     }  # fmt: skip
     assert not inspect(FILES).kept
 
@@ -104,6 +104,9 @@ def test_a_flipped_bit_anywhere_is_found(name: str, data: st.DataObject) -> None
     found = inspect({**FILES, name: bytes(content)})
     if name.endswith("metadata"):
         return  # another topic id is one too
+    if name.endswith(".txnsum"):  # a crash can leave a wrong one
+        assert found.counts[Severity.WARNING]
+        return
     assert found.errors, (name, position)
 
 
@@ -117,6 +120,8 @@ def test_a_file_that_was_cut_or_is_missing_is_found(name: str, data: st.DataObje
     found = inspect(folder)
     if name.endswith("metadata") and size >= 0:
         return  # a topic id that was cut may be one too
+    if name.endswith(".txnsum") and size < 0:
+        return  # older releases write none
     if name.endswith(".index") and size >= 0 and size % 8 == 0:
         return  # with fewer entries it is as true as before
     assert found.errors + found.counts[Severity.WARNING], (name, size)

@@ -115,6 +115,7 @@ class Disk:
         self.vfs.fsync_dir("/")
         self.store = MemoryStore()
         self.clock = ManualClock(timestamp_ms=1_000)
+        self.vfs.timestamp_ms = lambda: self.clock.timestamp_ms()
         self.manager = self.start()
 
     def start(self) -> LogManager:

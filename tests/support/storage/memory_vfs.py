@@ -56,6 +56,7 @@ class _Inode:
     content: bytearray = field(default_factory=bytearray)
     durable: bytearray = field(default_factory=bytearray)
     waiting: list[_Change] = field(default_factory=list)
+    modified_ms: int | None = None
 
     def change(self, change: _Change) -> None:
         change.apply(self.content)
@@ -151,6 +152,7 @@ class MemoryFile:
             taken = guard.bytes_taken(len(content), growth)
             if taken or not content:
                 self._inode.change(_Change(position, content[:taken]))
+                self._inode.modified_ms = self._vfs.timestamp_ms()
             guard.crash_if_due()
             return taken
 
@@ -234,6 +236,7 @@ class MemoryVfs:
         self.random = random.Random(seed)
         self.capacity = capacity
         self.files_limit = 1 << 20
+        self.timestamp_ms = lambda: None  # the clock for the times of files
         self.incarnation = 0
         self.locks: set[str] = set()
         self.mutex = threading.RLock()
@@ -373,6 +376,9 @@ class MemoryVfs:
 
     def total_bytes(self, path: str) -> int:
         return 1 << 40 if self.capacity is None else self.capacity
+
+    def modified_ms(self, path: str) -> int | None:
+        return self._find(path).modified_ms
 
     def files_max(self) -> int:
         return self.files_limit

@@ -2,43 +2,39 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from contextlib import closing
+from itertools import product
 from pathlib import Path
 
 import lmdb
 import pytest
 
 from storage.config import LogConfig
-from storage.errors import LogDamaged
 from storage.lmdb_store import LmdbStore
-from storage.vfs import OpenMode
+from storage.repair import repair
+from tests.support.storage.damage import flip, ranges, served
 from tests.support.storage.disk import Disk, batch, fill
 
 SIZE = len(batch())
 OFFSET, EPOCH = 7, 15  # the lowest bytes of these fields
 
 
-def flip(disk: Disk, path: str, position: int, mask: int) -> None:
-    file = disk.vfs.open(path, OpenMode.WRITE)
-    position %= file.size()
-    file.pwrite(bytes([file.pread(1, position)[0] ^ mask]), position)
-
-
 @pytest.mark.parametrize("field", [OFFSET, EPOCH])
-def test_recovery_ends_the_log_before_a_batch_that_jumps_alone(field: int) -> None:
+def test_recovery_marks_a_batch_that_jumps_alone(field: int) -> None:
     disk = Disk()
     fill(disk.open(), 4)
     flip(disk, disk.path(0), 2 * SIZE + field, 16)
     log = disk.process_crash()
-    assert (log.log_end_offset, log.last_epoch) == (2, 0)
+    assert (log.log_end_offset, log.last_epoch, ranges(log)) == (4, 0, [(2, 3)])
 
 
-def test_recovery_drops_a_last_batch_that_follows_an_impossible_gap() -> None:
+def test_recovery_marks_a_last_batch_that_follows_an_impossible_gap() -> None:
     disk = Disk()
     fill(disk.open(), 4)
     flip(disk, disk.path(0), 3 * SIZE + OFFSET, 16)
-    assert disk.process_crash().log_end_offset == 3
+    assert ranges(disk.process_crash()) == [(3, 4)]
 
 
 @pytest.mark.parametrize("number", [0, 3])
@@ -46,8 +42,8 @@ def test_leader_epochs_are_not_rebuilt_from_a_damaged_batch(number: int) -> None
     disk = Disk()
     fill(disk.open(), 4)
     flip(disk, disk.path(0), number * SIZE + EPOCH, 1)
-    with pytest.raises(LogDamaged):
-        disk.restart()
+    log = disk.restart()
+    assert (log.epochs.entries, ranges(log)) == (((0, 0),), [(number, number + 1)])
 
 
 @pytest.mark.parametrize("mask", [1, 2], ids=["lower", "higher"])
@@ -56,8 +52,8 @@ def test_a_wrong_offset_does_not_pass_for_a_gap_of_compaction(mask: int) -> None
     log = disk.open()
     fill(log, 12)
     flip(disk, disk.path(0), SIZE + OFFSET, mask)
-    with pytest.raises(LogDamaged):
-        log.read(1, 1, end_offset=12)
+    assert 1 not in served(log, 1)
+    assert ranges(log) == [(1, 2)]
 
 
 def test_a_damaged_time_index_does_not_make_a_segment_older() -> None:
@@ -107,8 +103,7 @@ def test_a_last_batch_that_jumps_over_the_recovery_point_is_damage(policy: str) 
     disk = Disk(LogConfig.from_topic_configs({"cleanup.policy": policy}))
     fill(disk.open(), 4)
     flip(disk, disk.path(0), 3 * SIZE + OFFSET, 8)
-    with pytest.raises(LogDamaged):
-        disk.restart()
+    assert ranges(disk.restart()) == [(3, 4)]
 
 
 @pytest.mark.parametrize(("field", "mask"), [(OFFSET, 8), (EPOCH, 2)])
@@ -117,5 +112,39 @@ def test_a_first_batch_that_alone_contradicts_the_epochs_is_damage(field: int, m
     fill(disk.open(), 3, leader_epoch=2)
     fill(disk.open(), 5, leader_epoch=6)
     flip(disk, disk.path(0), field, mask)
-    with pytest.raises(LogDamaged):
-        disk.restart()
+    assert ranges(disk.restart()) == [(0, 1)]
+
+
+def test_a_start_resumes_no_index_whose_last_offset_is_too_high() -> None:
+    disk = Disk()
+    fill(disk.open(), 5)
+    last = disk.restart().active_segment.offset_index.last()
+    flip(disk, disk.path(0, ".index"), -6)
+    assert disk.process_crash().active_segment.offset_index.last() == last
+
+
+NEIGHBOURS = set(product([4, 8], [OFFSET, 11, EPOCH, 16, 99], [OFFSET, 11, EPOCH - 1, 16, 99]))
+# One flipped bit in the last batch also explains the epochs 0, 1, 256, 0.
+NEIGHBOURS.remove((4, EPOCH, EPOCH - 1))
+
+
+@pytest.mark.parametrize(("count", "first", "second"), sorted(NEIGHBOURS))
+def test_two_damaged_neighbours_cost_no_third_batch(count: int, first: int, second: int) -> None:
+    disk = Disk(LogConfig())
+    log = disk.open()
+    fill(log, count)
+    flip(disk, disk.path(0), SIZE + first)
+    flip(disk, disk.path(0), 2 * SIZE + second)
+    log = disk.process_crash()
+    assert (log.log_end_offset, log.epochs.entries) == (count, ((0, 0),))
+    assert [n for n in range(count) if log.damage.at(n)] == [1, 2]
+
+
+def test_a_repair_restores_the_epoch_of_the_first_batch() -> None:
+    disk = Disk()
+    fill(disk.open(), 4)
+    intact = disk.open().read(0, SIZE, end_offset=1).read()
+    flip(disk, disk.path(0), EPOCH)
+    log = disk.process_crash()
+    assert asyncio.run(repair(log, 0, 1, intact))
+    assert log.epochs.entries == ((0, 0),)

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from crc32c import crc32c
 
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
@@ -127,6 +128,9 @@ def test_a_newer_format_refuses_the_start(
 
 def test_a_newer_format_keeps_its_log_closed(folder: Path) -> None:
     replace(TRANSACTION_INDEX, b"\0\0", b"\0\1")(folder)
+    data = (folder / TRANSACTION_INDEX).read_bytes()  # without a checksum, it is a flipped bit
+    checksum = len(data).to_bytes(4) + crc32c(data).to_bytes(4)
+    (folder / TRANSACTION_INDEX).with_suffix(".txnsum").write_bytes(checksum)
     before = content(folder / LOG)
     manager = start(folder)
     manager.mark_running(2)

@@ -404,19 +404,16 @@ def test_out_of_range() -> None:
     assert log.read(2, 1, end_offset=3) is not None
 
 
-def test_damage_that_reading_meets_takes_this_log_offline_alone() -> None:
+def test_damage_that_reading_meets_fails_only_its_offsets() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 12)
     log.segments[0].file.pwrite(b"\x09", 16)
     with pytest.raises(ProtocolError) as caught:
         log.read(0, 1, end_offset=12)
-    assert caught.value.code is ErrorCode.KAFKA_STORAGE_ERROR
-    assert not log.directory.offline
-    assert not log.usable
-    assert code_of(log, batch()) is ErrorCode.KAFKA_STORAGE_ERROR
-    with pytest.raises(ProtocolError, match="damaged"):
-        log.read(11, 1, end_offset=12)
+    assert caught.value.code is ErrorCode.REPLICA_NOT_AVAILABLE
+    assert append(log, batch()).base_offset == 12
+    assert log.read(1, 1, end_offset=12).read()
 
 
 def test_a_fault_while_reading_takes_the_directory_offline() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from ottla.core.clock import ManualClock, SystemClock
-from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
 from storage import marks
 from storage.checkpoints import Checkpoints, MemoryStore
 from storage.config import LogConfig
@@ -491,7 +491,7 @@ def test_a_log_of_a_directory_that_failed_while_running_is_not_made_anew() -> No
 
 
 def damaged_disk(seed: int = 0) -> Disk:
-    """A log whose second batch of three synced ones is broken, found when it is opened."""
+    """A log that ends within its three synced batches, found when it is opened."""
     disk = Disk(seed=seed)
     log = disk.open()
     fill(log, 3)
@@ -500,7 +500,7 @@ def damaged_disk(seed: int = 0) -> Disk:
     size = log.size_bytes
     disk.vfs.process_crash()
     disk.start()
-    disk.vfs.open(disk.path(0), OpenMode.WRITE).pwrite(bytes(40), size // 3)
+    disk.vfs.open(disk.path(0), OpenMode.WRITE).truncate(size // 2)
     return disk
 
 
@@ -547,13 +547,11 @@ def test_a_power_cut_after_a_damaged_log_was_put_aside_cuts_nothing_off() -> Non
         assert any(name.endswith("-damaged") for name in disk.vfs.listdir("/data"))
 
 
-def test_a_log_that_is_found_damaged_while_it_is_read_can_be_put_aside() -> None:
+def test_a_log_that_is_found_damaged_while_it_is_open_can_be_put_aside() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 12)
-    disk.vfs.open(disk.path(0), OpenMode.WRITE).pwrite(bytes(40), 0)
-    with pytest.raises(LogDamaged):
-        log.read(1, 100, end_offset=12)
+    log.fail_damaged(DecodeError("somebody removed its files"))
     assert log.damaged
     assert disk.manager.put_aside("t", 0, TOPIC_ID) is not None
     assert disk.manager.put_aside("t", 0, TOPIC_ID) is None

@@ -9,10 +9,10 @@ import pytest
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage import marks
 from storage.checkpoints import LogCheckpoint, MemoryStore
-from storage.errors import LogDamaged
 from storage.log import Log
 from storage.scan import walk_headers
 from storage.vfs import OpenMode
+from tests.support.storage.damage import ranges
 from tests.support.storage.disk import (
     FOLDER,
     TOPIC_ID,
@@ -37,6 +37,15 @@ def synced(disk: Disk, count: int = 25) -> Log:
     log.flush_sealed()
     disk.commit(log)
     return log
+
+
+def power_cut_as_it_is(disk: Disk) -> Log:
+    """A power cut that leaves what the files hold now."""
+    for name in disk.vfs.listdir(FOLDER):
+        disk.vfs.open(f"{FOLDER}/{name}", OpenMode.WRITE).fsync()
+    for folder in (FOLDER, "/data"):
+        disk.vfs.fsync_dir(folder)
+    return disk.power_cut()
 
 
 def refused(disk: Disk) -> str:
@@ -155,7 +164,7 @@ def test_a_tail_of_zeros_is_cut() -> None:
     assert (log.log_end_offset, log.size_bytes) == (3, size)
 
 
-def test_the_log_ends_at_a_damaged_batch_and_later_segments_go() -> None:
+def test_after_a_power_cut_the_log_ends_at_a_damaged_batch_and_later_segments_go() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 25)
@@ -163,11 +172,25 @@ def test_the_log_ends_at_a_damaged_batch_and_later_segments_go() -> None:
     position, _ = second.locate(second.base_offset + 2)
     second.file.pwrite(b"?", position + 80)
     end = second.base_offset + 2
-    log = disk.process_crash()
+    log = power_cut_as_it_is(disk)
     assert offsets(log) == list(range(end))
+    assert sum(one.size for one in log.cut_files) == (25 - end) * len(batch())
     assert [name for name in disk.files() if name.endswith(".log")] == [
         "0.log", f"{second.base_offset}.log"
     ]  # fmt: skip
+
+
+def test_a_second_crash_does_not_turn_lost_writes_into_damage() -> None:
+    disk = Disk()
+    log = disk.open()
+    fill(log, 4)
+    log.active_segment.file.pwrite(bytes(100), len(batch()))
+    log.flush()  # its recovery point is not committed
+    disk.vfs.power_cut()
+    disk.start()
+    log = disk.process_crash()
+    assert (log.log_end_offset, ranges(log)) == (1, [])
+    assert "unclean" not in disk.files()
 
 
 def test_a_missing_segment_above_the_recovery_point_ends_the_log() -> None:
@@ -176,7 +199,7 @@ def test_a_missing_segment_above_the_recovery_point_ends_the_log() -> None:
     fill(log, 25)
     second = log.segments[1]
     disk.vfs.unlink(second.path + ".log")
-    log = disk.process_crash()
+    log = power_cut_as_it_is(disk)
     assert offsets(log) == list(range(second.base_offset))
 
 
@@ -186,7 +209,7 @@ def test_a_batch_whose_leader_epoch_falls_is_of_another_history(epoch: int) -> N
     log = disk.open()
     fill(log, 2, leader_epoch=1)
     log.segments[-1].file.write(replicated(batch(), base_offset=2, leader_epoch=epoch))
-    assert disk.process_crash().log_end_offset == 2 + epoch
+    assert power_cut_as_it_is(disk).log_end_offset == 2 + epoch
 
 
 def test_the_epoch_before_the_scan_comes_from_the_log_not_from_the_checkpoint() -> None:
@@ -205,7 +228,7 @@ def test_an_offset_that_falls_ends_the_log() -> None:
     log = disk.open()
     fill(log, 2)
     log.segments[-1].file.write(replicated(batch(), base_offset=1))
-    assert disk.process_crash().log_end_offset == 2
+    assert power_cut_as_it_is(disk).log_end_offset == 2
 
 
 def test_a_gap_before_the_next_segment_is_closed_in_a_log_of_kafkas_alone() -> None:
@@ -283,7 +306,7 @@ def test_an_emptied_log_is_replaced_not_reused() -> None:
     log = disk.open()
     fill(log, 3)
     log.segments[0].file.pwrite(b"?", 70)
-    log = disk.process_crash()
+    log = power_cut_as_it_is(disk)
     assert (log.log_start_offset, log.log_end_offset) == (0, 0)
     fill(log, 2)
     assert offsets(log) == [0, 1]
@@ -293,7 +316,7 @@ def test_an_emptied_log_is_replaced_not_reused() -> None:
 # Below the recovery point
 
 
-def test_damage_below_the_recovery_point_keeps_the_log_closed_and_changes_nothing() -> None:
+def test_damage_below_the_recovery_point_is_a_range_and_nothing_is_cut() -> None:
     disk = Disk()
     log = disk.open()
     fill(log, 3)
@@ -302,8 +325,8 @@ def test_damage_below_the_recovery_point_keeps_the_log_closed_and_changes_nothin
     position, _ = log.segments[0].locate(1)
     log.segments[0].file.pwrite(b"\xff", position + 16)
     before = disk.files()
-    assert "although everything below offset 3 was synced" in refused(disk)
-    assert disk.files() == before
+    assert ranges(disk.process_crash()) == [(1, 2)]
+    assert disk.files().items() >= before.items()
     assert not disk.manager.directories[0].offline
 
 
@@ -328,19 +351,19 @@ def test_a_file_that_ends_below_the_recovery_point_costs_no_later_segment() -> N
     before = disk.files()
     position, _ = log.segments[0].locate(1)
     log.segments[0].file.truncate(position)
-    assert "below offset 3" in refused(disk)
-    assert disk.files() == {**before, "0.log": position}
+    assert ranges(disk.process_crash()) == [(1, 5)]
+    assert disk.files().items() >= {**before, "0.log": position}.items()
 
 
 @pytest.mark.parametrize("number", [0, 1, 2])
-def test_a_missing_segment_below_the_recovery_point_keeps_the_log_closed(number: int) -> None:
+def test_a_missing_segment_below_the_recovery_point_is_a_range(number: int) -> None:
     disk = Disk()
     log = synced(disk)
     disk.vfs.unlink(log.segments[number].path + ".log")
     if number == 0:  # retention deletes from the start, so this cannot be told from it
         assert disk.process_crash().log_start_offset == log.segments[1].base_offset
     else:
-        assert "was synced" in refused(disk)
+        assert ranges(disk.process_crash()) == [(5 * number, 5 * number + 5)]
 
 
 def test_all_segments_missing_keeps_the_log_closed() -> None:
@@ -465,18 +488,18 @@ def test_a_base_offset_that_was_damaged_ends_the_log_above_the_recovery_point(
     log = disk.open()
     fill(log, 3)
     log.segments[0].file.pwrite(bytes([high_byte]), log.size_bytes // 3 * 2)
-    assert offsets(disk.process_crash()) == [0, 1]
+    assert offsets(power_cut_as_it_is(disk)) == [0, 1]
 
 
 @pytest.mark.parametrize("offset", [0, 2**62])
-def test_a_base_offset_that_was_damaged_below_the_recovery_point_keeps_the_log_closed(
+def test_a_base_offset_that_was_damaged_below_the_recovery_point_is_a_range(
     offset: int,
 ) -> None:
     disk = Disk()
     log = synced(disk)
     log.segments[0].file.pwrite(offset.to_bytes(8, "big"), log.segments[0].size // 5 * 2)
     disk.vfs.unlink(disk.path(0, ".index"))  # so that all of it is read
-    assert "0000.log" in refused(disk)
+    assert ranges(disk.process_crash()) == [(2, 3)]
 
 
 # The log's start
@@ -556,6 +579,5 @@ def test_without_checkpoints_a_clean_stop_still_tells_damage_from_a_torn_tail(fa
     files = disk.files()
     disk.vfs.process_crash()
     disk.start()
-    with pytest.raises(LogDamaged, match="although everything was synced at the last stop"):
-        disk.open()
-    assert disk.files() == files
+    assert ranges(disk.open()) == [(2, 3) if fault == "a damaged batch" else (1, 5)]
+    assert disk.files().items() >= files.items()

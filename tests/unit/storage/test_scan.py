@@ -6,12 +6,17 @@ import pytest
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader
-from storage.scan import scan_batches, walk_headers
+from storage.checked_batches import Batches
+from storage.scan import walk_headers
 from storage.vfs import OpenMode, VfsFile
 from tests.support.storage.disk import batch, replicated
 from tests.support.storage.memory_vfs import MemoryVfs
 
 SIZES = [10, 5_000, 100, 70_000, 1, 3 << 20, 2]
+
+
+def scan_batches(file, position, end):
+    return Batches(file, end, 0, None).walk(position)
 
 
 def made() -> tuple[VfsFile, list[int]]:

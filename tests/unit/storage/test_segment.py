@@ -6,6 +6,7 @@ import pytest
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
+from storage.checked_batches import Suspicion
 from storage.segment import Segment
 from storage.vfs import OpenMode
 from tests.support.storage.disk import batch, replicated
@@ -58,8 +59,8 @@ def test_boundaries_before_any_byte(on_disk: bool) -> None:
     size = segment.size // 20
     for limit in range(0, segment.size + 50, 37):
         number = min(limit // size, 20)
-        assert segment.boundary_before(limit, 0) == (number * size, 100 + 2 * number)
-    assert segment.boundary_before(size * 8 + 1, size * 8) == (size * 8, 116)
+        assert segment.boundary_before(limit) == (number * size, 100 + 2 * number)
+    assert segment.boundary_before(size * 8 + 1) == (size * 8, 116)
 
 
 def test_index_entries_are_kafkas() -> None:
@@ -137,10 +138,6 @@ def test_damaged_indexes_are_not_adopted(suffix: str, damage: str) -> None:
             file.write(b"\x7f" * 24)
     again = Segment(vfs, "/s", 100, size=old.size, next_offset=140)
     again.sealed = True
-    if damage == "zeros":
-        # Offset 0 at byte 0 is a possible entry: lookups notice that it is not the batch's last.
-        assert again.locate(120)[1].base_offset == 120
-        return
     with pytest.raises(DecodeError):
         again.adopt_indexes(INTERVAL)
     again.rebuild_indexes(INTERVAL)
@@ -161,14 +158,16 @@ def test_an_empty_index_beside_many_batches_is_damage_beside_one_it_is_not() -> 
     Segment(vfs, "/s", 200, size=one.size, next_offset=202).adopt_indexes(INTERVAL)
 
 
-def test_an_index_that_points_elsewhere_is_made_again_while_reading() -> None:
+def test_an_index_that_points_elsewhere_is_noticed_while_reading() -> None:
     vfs = disk()
     segment = stored(vfs)
     file = vfs.open(segment.path + ".index", OpenMode.WRITE)
     for number in range(file.size() // 8):
         position = int.from_bytes(file.pread(4, 8 * number + 4), "big")
         file.pwrite((position + 7).to_bytes(4, "big"), 8 * number + 4)
-    assert segment.locate(137)[1].base_offset == 136
+    with pytest.raises(Suspicion):
+        segment.locate(137)
+    assert segment.boundary_at(137)[1] == 136
 
 
 def test_an_offset_that_is_not_there_is_damage() -> None:
@@ -190,7 +189,7 @@ def test_cutting_seals_and_cuts_the_indexes(on_disk: bool) -> None:
     again = Segment(vfs, "/s", 100, size=position, next_offset=120)
     again.adopt_indexes(INTERVAL)
     assert again.max_timestamp == 1_091
-    assert again.boundary_before(10**9, 0) == (position, 120)
+    assert again.boundary_before(10**9) == (position, 120)
 
 
 def test_cutting_without_saved_indexes_makes_them() -> None:
@@ -201,20 +200,6 @@ def test_cutting_without_saved_indexes_makes_them() -> None:
     segment.release()
     segment.cut(segment.size // 2, 120)
     assert segment.locate(119)[1].base_offset == 118
-
-
-def test_trimming_cuts_off_what_follows_the_last_batch() -> None:
-    vfs = disk()
-    segment = stored(vfs)
-    end = segment.size
-    segment.file.write(b"remnant of a truncation")
-    again = Segment(vfs, "/s", 100, size=end + 23, next_offset=140)
-    again.trim()
-    assert again.size == again.file.size() == end
-    assert again.dirty
-    wrong = Segment(vfs, "/s", 100, size=end, next_offset=139)
-    with pytest.raises(DecodeError, match="no batch of .* ends at offset 139"):
-        wrong.trim()
 
 
 def test_full_by_indexes_or_by_offsets() -> None:

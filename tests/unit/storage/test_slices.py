@@ -16,7 +16,7 @@ def test_a_slice_outlives_its_file(tmp_path: Path) -> None:
     piece = LogSlice(file, 2, 5, 40, 45)
     del file
     vfs.unlink(path)
-    assert piece.read() == b"23456"
+    assert piece.file.pread(piece.size, piece.position) == b"23456"
     assert os.pread(piece.fileno(), piece.size, piece.position) == b"23456"
     assert piece.base_offset == 40
     assert isinstance(piece, RecordsSource)

@@ -1,14 +1,12 @@
 from __future__ import annotations
 
-import pytest
-
-from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from storage.checkpoints import Checkpoints, LogKey, MemoryStore
 from storage.producers import ProducerState
+from storage.replaying import Replayer, Unreplayed
 from storage.segment import Segment
-from storage.snapshots import INTERVAL_BYTES, ProducerSnapshots, replay_segment
+from storage.snapshots import INTERVAL_BYTES, ProducerSnapshots
 from tests.support.storage.disk import batch, marker, replicated
 from tests.support.storage.memory_vfs import MemoryVfs
 
@@ -86,13 +84,14 @@ def test_replaying_a_segment() -> None:
         segment.append(stored)
         segment.note(read_header(stored), 100)
     state = ProducerState()
-    replay_segment(state, segment, 0, 5)
+    Replayer(0, state, 5).replay_segment(segment)
     assert state.summary() == {1: (0, None, (0, 0, 0), (1, 1, 6)), 2: (0, None, (0, 1, 1))}
     late = ProducerState()
-    replay_segment(late, segment, 6, 5)
+    Replayer(6, late, 5).replay_segment(segment)
     assert late.summary() == {1: (0, None, (1, 1, 6))}
-    replay_segment(late, segment, 7, 5)
+    Replayer(7, late, 5).replay_segment(segment)
     assert len(late) == 1
     segment.file.pwrite(b"\xff", 16)
-    with pytest.raises(DecodeError):
-        replay_segment(ProducerState(), segment, 0, 5)
+    replayer = Replayer(0, ProducerState(), 5)
+    replayer.replay_segment(segment)
+    assert replayer.unreplayed == [Unreplayed(0, 1, None)]

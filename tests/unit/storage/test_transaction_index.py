@@ -102,8 +102,11 @@ def test_damage_is_noticed(damage: bytes) -> None:
     vfs = MemoryVfs(0)
     index_of(vfs, 1).save()
     vfs.open(PATH, OpenMode.WRITE).write(damage)
+    index = TransactionIndex(vfs, PATH)
+    index.load(0, 1000)
+    assert index.is_damaged
     with pytest.raises(DecodeError):
-        TransactionIndex(vfs, PATH).load(0, 1000)
+        index.entries()
 
 
 # In a log

@@ -19,8 +19,10 @@ from ottla.core.clock import SystemClock
 from storage.checkpoints import Checkpoints, MemoryStore
 from storage.compaction.compactor import Compactor, run_in_process
 from storage.compaction.job import CompactionJob, Outcome, Source
+from storage.compaction.latest_offsets import KEY_BYTES
 from storage.log import Log
 from storage.manager import LogManager
+from storage.repair import repair
 from storage.retention import NO_HOLD, Hold
 from storage.vfs import OpenMode, OsVfs
 from tests.support.storage.compaction import (
@@ -35,6 +37,7 @@ from tests.support.storage.compaction import (
 )
 from tests.support.storage.disk import TOPIC_ID, Disk, append, marker, read_all
 from tests.support.storage.memory_vfs import SimulatedCrash
+from tests.support.waiting import async_wait_until
 
 
 def filled(disk: Disk, count: int = 60, keys: int = 7) -> Log:
@@ -90,18 +93,20 @@ def test_further_passes_see_what_is_new() -> None:
     assert counts[-1] < 2 * counts[0]  # small segments become one
 
 
-def test_little_memory_takes_several_passes() -> None:
+@pytest.mark.parametrize("free_bytes", [0, 100, 6_000, 1 << 20])
+def test_little_memory_takes_several_passes_only_without_room_to_sort(free_bytes: int) -> None:
     disk = Disk(COMPACTED)
     log = filled(disk, keys=20)
     expected = last_of_each(records_of(log))
     log.flush_sealed()
-    one = compactor(disk, dedupe_buffer_bytes=12 * 176)
+    log.directory.free_space.free = log.directory.free_space.reserve + free_bytes
+    one = compactor(disk, dedupe_buffer_bytes=16 * KEY_BYTES)
     passes = 0
     while asyncio.run(one.compact_one()):
         passes += 1
         assert last_of_each(records_of(log)) == expected
         assert passes < 20
-    assert passes > 1
+    assert (passes > 1) == (free_bytes < 1 << 20)
     assert log.clean_offset == log.segments[-1].base_offset
 
 
@@ -109,6 +114,7 @@ def test_a_batch_that_does_not_fit_the_memory_is_said(caplog: pytest.LogCaptureF
     disk = Disk(COMPACTED)
     log = filled(disk)
     log.flush_sealed()
+    log.directory.free_space.free = 0
     one = compactor(disk, dedupe_buffer_bytes=1)
     assert asyncio.run(one.compact_one())
     assert "log.cleaner.dedupe.buffer.size" in caplog.text
@@ -255,15 +261,75 @@ def test_a_pass_that_dies_is_repeated_after_a_second_and_then_twice_as_late_each
     assert pauses == [1_000, 2_000, 4_000, usual_ms]
 
 
-def test_damage_takes_the_log_offline() -> None:
+@pytest.mark.parametrize("byte", [0, 7, 11, 15, 16, 70])  # offset, length, epoch, magic, a record
+@pytest.mark.parametrize("offset", [0, 100, 110])
+def test_damage_is_reported_and_compaction_continues_after_the_repair(
+    offset: int, byte: int
+) -> None:
     disk = Disk(COMPACTED)
     log = filled(disk)
     log.flush_sealed()
-    file = disk.vfs.open(disk.path(0), OpenMode.WRITE)
-    file.pwrite(b"\xff", 100)
-    assert asyncio.run(compactor(disk).compact_one())
-    assert not log.usable
-    assert not log.directory.offline
+    before = records_of(log)
+    found = log.read(offset, 1, end_offset=120)
+    intact = found.read()
+    file = disk.vfs.open(found.file.path, OpenMode.WRITE)
+    file.pwrite(bytes([intact[byte] ^ 4]), found.position + byte)
+    one = compactor(disk)
+    assert asyncio.run(one.compact_one())
+    assert log.usable
+    assert [(d.base_offset, d.end_offset) for d in log.damage.ranges] == [(offset, offset + 2)]
+    disk.clock.advance(1_000)
+    assert not asyncio.run(one.compact_one())
+    assert asyncio.run(repair(log, offset, offset + 2, intact))
+    assert records_of(log) == before
+    assert compact(disk, log)
+    assert last_of_each(records_of(log)) == last_of_each(before)
+    assert log.clean_offset == log.active_segment.base_offset
+
+
+@pytest.mark.parametrize("byte", [9, 17, 25])  # producer, first offset, last offset
+def test_a_damaged_index_lets_no_aborted_record_replace_a_committed_one(byte: int) -> None:
+    disk = Disk(COMPACTED)
+    log = disk.open()
+    append(log, keyed((b"k", b"committed")))
+    append(log, keyed((b"k", b"aborted"), producer_id=2, sequence=0, transactional=True))
+    append(log, marker(2, commit=False), internal=True)
+    log.seal(log.active_segment)
+    log.flush()
+    log.segments[0].drop_files()
+    file = disk.vfs.open(log.segments[0].file_path(".txnindex"), OpenMode.WRITE)
+    file.pwrite(bytes([file.pread(1, byte)[0] ^ 2]), byte)
+    assert compact(disk, log)
+    assert records_of(log) == [(0, b"k", b"committed")]
+
+
+def test_a_long_pass_delays_neither_an_internal_topic_nor_a_repair() -> None:
+    disk = Disk(COMPACTED)
+    log = filled(disk)
+    log.flush_sealed()
+
+    async def hangs(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
+        if job.folder == log.folder:
+            await asyncio.Event().wait()
+        async for outcome in runs_here(disk.vfs)(job):
+            yield outcome
+
+    async def run() -> None:
+        one = Compactor(CommittedLogs(disk), disk.vfs, disk.clock, run_job=hangs, backoff_ms=1)
+        task = asyncio.create_task(one.run())
+        await async_wait_until(lambda: log.is_rewritten)
+        offsets = disk.manager.open_log("__consumer_offsets", 0, bytes(16), COMPACTED)
+        append(offsets, keyed((b"k", b"1"), (b"k", b"2")))
+        offsets.seal(offsets.active_segment)
+        offsets.flush()
+        await async_wait_until(lambda: offsets.clean_offset == 2)
+        assert log.is_rewritten
+        disk.vfs.open(disk.path(0), OpenMode.WRITE).pwrite(b"\xff", 70)
+        log.damage.suspect(0, 2)
+        await async_wait_until(lambda: not log.is_rewritten)
+        task.cancel()
+
+    asyncio.run(run())
 
 
 def test_a_log_that_was_emptied_meanwhile_keeps_what_it_has_now() -> None:

@@ -8,8 +8,10 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import Record, crc_matches, iter_records, read_header
 from ottla.record.build import build_batch
 from ottla.record.compression import Buffer, Compression
-from storage.compaction.filter import BatchFilter, KeyMap, TransactionFilter, note_keys
+from storage.compaction.deletions import ALONE, KEEP_ALL, Limits
+from storage.compaction.filter import BatchFilter, TransactionFilter, note_keys
 from storage.compaction.job import LastBatch
+from storage.compaction.latest_offsets import KeyMap
 from storage.transaction_index import AbortedTransaction
 from tests.support.storage.compaction import keyed
 from tests.support.storage.disk import marker, replicated
@@ -28,6 +30,7 @@ def filter_of(
     aborted: tuple[AbortedTransaction, ...] = (),
     producers: dict[int, LastBatch] | None = None,
     timestamp_ms: int = NOW,
+    limits: Limits = ALONE,
 ) -> BatchFilter:
     keys = KeyMap(100)
     for key, offset in last_offsets.items():
@@ -39,6 +42,7 @@ def filter_of(
         producers or {},
         timestamp_ms=timestamp_ms,
         delete_retention_ms=1_000,
+        limits=limits,
     )
 
 
@@ -185,3 +189,10 @@ def test_damage_is_told() -> None:
     batch[61] = 0x7E  # the first record's length
     with pytest.raises(DecodeError):
         apply(filter_of({}), bytes(batch))
+
+
+def test_the_emptied_batch_of_an_expired_producer_waits_for_the_other_replicas() -> None:
+    batch = stored(keyed((b"a", b"1"), producer_id=7, sequence=0))
+    emptied = bytes(apply(filter_of({b"a": 5}, producers={7: LastBatch(0, 0)}), batch))
+    assert apply(filter_of({}, limits=KEEP_ALL), emptied) is emptied
+    assert apply(filter_of({}, limits=Limits(agreed_offset=1)), emptied) is None

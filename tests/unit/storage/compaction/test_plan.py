@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from storage.compaction.compactor import CompactionPlan, SegmentFacts, plan_compaction
 from storage.compaction.job import Source
+from storage.compaction.plan import CompactionPlan, SegmentFacts, plan_compaction
 from storage.config import LogConfig
 
 NOW = 100_000

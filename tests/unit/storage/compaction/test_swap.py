@@ -68,7 +68,7 @@ def check(vfs: MemoryVfs, found: list[str]) -> bool:
         base_offset = int(name[:20])
         assert (data != b"old") == (is_new and base_offset == 10), name
     assert ("00000000000000000020.log" in content) == (not is_new)
-    expected = len(names.SEGMENT_SUFFIXES) if is_new else 2 * len(names.SEGMENT_SUFFIXES) - 1
+    expected = 1 + len(names.INDEX_SUFFIXES) if is_new else 2 * len(names.SEGMENT_SUFFIXES) - 1
     assert len([n for n in found if not n.startswith("00000000000000000030")]) == expected
     return is_new
 

@@ -128,13 +128,28 @@ def test_a_flipped_bit_below_the_recovery_point_is_an_error(base_offset: int) ->
     assert report.batches == 20
 
 
-def test_a_flipped_bit_above_the_recovery_point_is_cut_at_the_next_start() -> None:
+def test_a_flipped_bit_above_the_recovery_point_is_an_error_unless_the_power_failed() -> None:
     disk = killed()
     change(disk, disk.path(15), 100, b"\xff")
+    assert messages(check(disk)) == ["a batch is damaged: its CRC is wrong"]
+    change(disk, "/data/stop.mark", 0, bytes(100))  # counts as a power cut
     report = check(disk)
     assert not messages(report)
     (message,) = messages(report, "warning")
     assert "the next start truncates the log here" in message
+
+
+def test_the_checksums_beside_the_segments_are_checked() -> None:
+    disk = Disk()
+    log = disk.open()
+    append(log, batch(producer_id=1, sequence=0, transactional=True))
+    append(log, marker(1, commit=False), internal=True)
+    log.deletions.save()
+    disk.manager.close()
+    assert not check(disk).findings.kept
+    for path in (disk.path(0, ".txnsum"), f"{FOLDER}/compaction.state"):
+        change(disk, path, 5, b"\xff\xff")
+    assert len(messages(check(disk), "warning")) == 2
 
 
 def test_without_checkpoints_every_damage_is_an_error() -> None:
@@ -145,6 +160,7 @@ def test_without_checkpoints_every_damage_is_an_error() -> None:
 
 def test_a_log_that_is_too_new_for_a_checkpoint_may_hold_anything() -> None:
     disk = killed()
+    change(disk, "/data/stop.mark", 0, bytes(100))  # counts as a power cut
     disk.store.values.clear()
     disk.vfs.open(disk.path(15), OpenMode.WRITE).truncate(200)
     change(disk, disk.path(5), 100, b"\xff")

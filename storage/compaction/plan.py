@@ -1,0 +1,102 @@
+"""Decides whether a log needs a compaction pass, and over which part (KIP-58, KIP-354). Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from storage.compaction.deletions import Limits, Pending
+from storage.compaction.job import Source
+from storage.config import NEVER, LogConfig
+
+
+@dataclass(frozen=True, slots=True)
+class SegmentFacts:
+    """The facts about a segment that the plan needs. Timestamps are wall time in ms, or None.
+
+    `settled` means that the segment is sealed and synced, so that it may be replaced.
+    `first_timestamp_ms` is the max timestamp of the first batch, or the creation time of the
+    segment. `last_timestamp_ms` is the timestamp of the newest record.
+    """
+
+    source: Source
+    settled: bool
+    first_timestamp_ms: int | None
+    last_timestamp_ms: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class CompactionPlan:
+    """The part of a log to compact.
+
+    `dirty_ratio` is the share of bytes that no pass has read yet.
+    """
+
+    sources: tuple[Source, ...]
+    dirty_offset: int
+    dirty_ratio: float
+    overdue: bool
+    end_offset: int = NEVER
+    """Keys from this offset on are left to a later pass."""
+
+
+def plan_compaction(
+    segments: Sequence[SegmentFacts],
+    config: LogConfig,
+    *,
+    clean_offset: int,
+    last_stable_offset: int,
+    timestamp_ms: int,
+    needed_offset: int = 0,
+) -> CompactionPlan | None:
+    """Plan a pass over a log. Returns None if nothing is new, or if too little is.
+
+    A pass leaves out the active segment, everything at or above the last stable offset, and records
+    younger than `min.compaction.lag.ms`. A record older than `max.compaction.lag.ms` makes the log
+    due whatever its dirty ratio is.
+
+    So does a `needed_offset`. Such a pass reads no keys beyond it. It would find new tombstones
+    there, and the replicas would demand passes of each other without end.
+    """
+    sources: list[Source] = []
+    clean_bytes = dirty_bytes = 0
+    overdue = False
+    for segment in segments[:-1]:
+        source = segment.source
+        if not segment.settled or source.next_offset > last_stable_offset:
+            break
+        newest = segment.last_timestamp_ms
+        lag_ms = config.min_compaction_lag_ms
+        if lag_ms and newest is not None and timestamp_ms - newest < lag_ms:
+            break
+        sources.append(source)
+        if source.next_offset <= clean_offset:
+            clean_bytes += source.size
+            continue
+        dirty_bytes += source.size
+        oldest = segment.first_timestamp_ms
+        if oldest is not None and timestamp_ms - oldest > config.max_compaction_lag_ms:
+            overdue = True
+    if not sources:
+        return None
+    dirty_offset = max(clean_offset, sources[0].base_offset)
+    dirty_ratio = dirty_bytes / max(1, clean_bytes + dirty_bytes)
+    if dirty_bytes and (overdue or dirty_ratio >= config.min_cleanable_dirty_ratio):
+        return CompactionPlan(tuple(sources), dirty_offset, dirty_ratio, overdue)
+    if sources[0].base_offset < needed_offset <= sources[-1].next_offset:
+        return CompactionPlan(tuple(sources), dirty_offset, dirty_ratio, False, needed_offset)
+    return None
+
+
+def offset_for_deletions(
+    pending: Pending, limits: Limits, *, clean_offset: int, timestamp_ms: int
+) -> int:
+    """Return how far a pass must reach so that a replica can remove deletions, or 0."""
+    if limits.wanted_offset > clean_offset:
+        return limits.wanted_offset
+    is_agreed = 0 < min(pending.due_offset(timestamp_ms), clean_offset) <= limits.agreed_offset
+    is_overdue = (
+        0 < min(pending.end_offset, clean_offset) <= limits.overdue_offset
+        and timestamp_ms - pending.first_horizon_ms >= limits.wait_ms_max
+    )
+    return clean_offset if is_agreed or is_overdue else 0

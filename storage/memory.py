@@ -1,0 +1,115 @@
+"""How a node divides its memory among its buffers, and whether memory is short right now.
+
+Each kind of buffer has a bound for the whole node. The bounds add up to more than the limit, since
+they are rarely all reached together. broker/node/memory.py therefore also measures the real use.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from enum import Enum, auto
+from typing import Final
+from weakref import WeakMethod
+
+from ottla.core.errors import ErrorCode, ProtocolError
+
+MIB: Final = 1024 * 1024
+UNLIMITED: Final = sys.maxsize
+REPORTED_MS: Final = 30_000
+"""How long the problem lasts after a shortage, so that a scrape sees it."""
+_IN_FLIGHT_BYTES_MIN: Final = 4 * MIB
+
+
+class Use(Enum):
+    """The kinds of buffers. docs/production.md says what happens at each bound."""
+
+    CONNECTIONS = auto()
+    SOCKETS = auto()
+    RECEIVE_BUFFERS = auto()
+    REQUESTS = auto()
+    RESPONSES = auto()
+    UNWRITTEN = auto()
+    DECOMPRESSION = auto()
+    REPLICATION_TAILS = auto()
+    REPLICATION_CREDIT = auto()
+    PRODUCER_STATE = auto()
+    SESSIONS = auto()
+    KEY_MAP = auto()
+    ARCHIVE_CACHE = auto()
+    ARCHIVE_UPLOADS = auto()
+    HTTP_BODIES = auto()
+    HTTP_READERS = auto()
+    WRITE_BACK = auto()
+
+
+DIVISORS: Final = {
+    Use.CONNECTIONS: 2,
+    Use.SOCKETS: 4,
+    Use.RECEIVE_BUFFERS: 64,
+    Use.REQUESTS: 8,
+    Use.RESPONSES: 8,
+    Use.UNWRITTEN: 8,
+    Use.DECOMPRESSION: 16,
+    Use.REPLICATION_TAILS: 32,
+    Use.REPLICATION_CREDIT: 64,
+    Use.PRODUCER_STATE: 6,
+    Use.SESSIONS: 16,
+    Use.KEY_MAP: 16,
+    Use.ARCHIVE_CACHE: 16,
+    Use.ARCHIVE_UPLOADS: 8,
+    Use.HTTP_BODIES: 64,
+    Use.HTTP_READERS: 4,
+    Use.WRITE_BACK: 8,
+}
+"""The bound of each kind is the node's limit divided by this."""
+
+
+class MemoryBudget:
+    """The memory of one node. Only the event loop changes it."""
+
+    def __init__(self, limit_bytes: int = UNLIMITED) -> None:
+        self.limit_bytes = limit_bytes
+        """This node's part, if several share a container."""
+        self.used_bytes = 0
+        self.free_bytes = UNLIMITED
+        """Both as last measured, of the whole container."""
+        self.is_short = False
+        self.log_directories = 1
+        self.response_bytes_max = UNLIMITED
+        """How many bytes of records a response may copy into memory, beyond its first batch. It is
+        low while many responses wait for their clients."""
+        self._caches: list[WeakMethod[Callable[[], object]]] = []
+
+    def bytes_for(self, use: Use, at_most: int = UNLIMITED) -> int:
+        """The bound of one kind of buffer. `at_most` applies if there is enough memory."""
+        return min(at_most, self.limit_bytes // DIVISORS[use])
+
+    def count_for(self, use: Use, bytes_each: int, at_most: int = UNLIMITED) -> int:
+        """How many things of one size fit into the bound: at least one."""
+        return min(at_most, max(1, self.bytes_for(use) // bytes_each))
+
+    def within_free(self, bytes_max: int) -> int:
+        """Lower the bound of buffers that can fill between two measurements."""
+        return min(bytes_max, max(self.free_bytes // 4, _IN_FLIGHT_BYTES_MIN))
+
+    def check_growth(self, what: str) -> None:
+        """Refuse new state of a coordinator while memory is short. All clients retry."""
+        if self.is_short:
+            raise ProtocolError(
+                ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+                f"the broker is short of memory, and accepts no new {what}; try again later",
+            )
+
+    def when_short(self, free: Callable[[], object]) -> None:
+        """Call a bound method that empties a cache, for as long as its object exists."""
+        self._caches.append(WeakMethod(free, self._caches.remove))
+
+    def free_caches(self) -> None:
+        for reference in [*self._caches]:
+            if (free := reference()) is not None:
+                free()
+
+
+budget: Final = MemoryBudget()
+"""Of this process. Tools and the simulation have no limit."""

@@ -1,0 +1,44 @@
+"""Bounds the descriptors that sealed segments use, however many segments a log has."""
+
+from __future__ import annotations
+
+import threading
+from collections import OrderedDict
+from collections.abc import Callable
+from typing import Final
+
+COUNT_MAX: Final = 1024
+_ATTEMPTS_MAX: Final = 64  # in one call of `trim`
+
+
+class OpenSegments:
+    """The sealed segments of one log directory whose files may be open, up to three each."""
+
+    def __init__(self, count_max: int = COUNT_MAX) -> None:
+        self.count_max = count_max
+        self._closers: OrderedDict[str, Callable[[], bool]] = OrderedDict()
+        self._lock = threading.Lock()
+
+    def limit(self, files_max: int) -> None:
+        """Use less than a tenth of `files_max` descriptors."""
+        self.count_max = min(max(files_max // 32, 2), COUNT_MAX)
+
+    @property
+    def is_exceeded(self) -> bool:
+        return len(self._closers) > self.count_max
+
+    def add(self, path: str, close: Callable[[], bool]) -> None:
+        """Note a segment, in any thread. `close` returns False if its files must stay open."""
+        with self._lock:
+            self._closers[path] = close
+            self._closers.move_to_end(path)
+
+    def trim(self) -> None:
+        """Close those that were opened first. Only the thread that owns the logs may call this."""
+        for _ in range(min(len(self._closers), _ATTEMPTS_MAX)):
+            if not self.is_exceeded:
+                return
+            with self._lock:
+                path, close = self._closers.popitem(last=False)
+            if not close():
+                self.add(path, close)

@@ -1,0 +1,34 @@
+"""Batches without records that stand for offsets whose records a replica lacks. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ottla.record.batch import CRC_POSITION, HEADER_SIZE, LENGTH_OVERHEAD, BatchHeader
+from ottla.record.build import empty_batch
+
+PLACEHOLDER_CRC_MASK: Final = 0xFF << 24
+_GIVEN_UP_SEQUENCE: Final = -2
+
+
+def placeholder(base_offset: int, end_offset: int, leader_epoch: int, size: int = 0) -> bytes:
+    """The header of a batch with a wrong CRC, which every reader takes for damage.
+
+    Its length includes `size` bytes that follow it.
+    """
+    batch = empty_batch(base_offset, end_offset - 1, leader_epoch)
+    batch[8:LENGTH_OVERHEAD] = (HEADER_SIZE - LENGTH_OVERHEAD + size).to_bytes(4)
+    batch[CRC_POSITION] ^= PLACEHOLDER_CRC_MASK >> 24
+    return bytes(batch)
+
+
+def given_up(base_offset: int, end_offset: int, leader_epoch: int) -> bytes:
+    """An intact batch that readers skip."""
+    last_offset = end_offset - 1
+    return bytes(
+        empty_batch(base_offset, last_offset, leader_epoch, base_sequence=_GIVEN_UP_SEQUENCE)
+    )
+
+
+def is_given_up(header: BatchHeader) -> bool:
+    return not header.record_count and header.base_sequence == _GIVEN_UP_SEQUENCE

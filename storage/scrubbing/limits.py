@@ -1,0 +1,68 @@
+"""How fast the scrubber may work. Pure.
+
+A limit of bytes protects the disk. It does not protect the event loop: small batches cost a hundred
+times the CPU of large ones, and their check holds the interpreter's lock. So CPU has a limit too.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+SHARE_USUAL: Final = 0.02
+"""Of one core, for all log directories together."""
+SHARE_LATE: Final = 0.1
+"""For a pass that has taken half of its interval."""
+SHARE_IDLE: Final = 0.5
+"""For a requested pass, while the rest of the broker uses less than IDLE_LOAD_MAX of a core."""
+IDLE_LOAD_MAX: Final = 0.1
+LOAD_WINDOW_MS: Final = 250
+CREDIT_MS_MAX: Final = 20.0
+TURN_MS: Final = 0.5
+"""About what the event loop spends on one job of a thread."""
+PIECE_MS: Final = 8.0
+"""The event loop can interrupt a piece (`computing`). Smaller ones cost more CPU in all."""
+PIECE_BYTES_MIN: Final = 32 << 10
+PIECE_BYTES_MAX: Final = 1 << 20
+RATE_MIN: Final = 1 << 20
+
+
+class CpuLimit:
+    """A token bucket of CPU time."""
+
+    def __init__(self, now_ms: int, process_ms: float) -> None:
+        self.spent_ms = 0.0
+        self._credit_ms = CREDIT_MS_MAX
+        self._filled_ms = now_ms
+        self._window = (now_ms, process_ms)  # its start, and the CPU time of the rest then
+        self._is_idle = False
+
+    def spend(self, cpu_ms: float) -> None:
+        self.spent_ms += cpu_ms + TURN_MS
+        self._credit_ms -= cpu_ms + TURN_MS
+
+    def pause_ms(
+        self, now_ms: int, process_ms: float, *, is_requested: bool, is_late: bool
+    ) -> float:
+        """How long to wait before asking again; 0 if the next piece may begin."""
+        began_ms, others_before_ms = self._window
+        if now_ms - began_ms >= LOAD_WINDOW_MS:
+            others_ms = process_ms - self.spent_ms
+            self._is_idle = others_ms - others_before_ms < IDLE_LOAD_MAX * (now_ms - began_ms)
+            self._window = (now_ms, others_ms)
+        share = SHARE_LATE if is_late else SHARE_USUAL
+        if is_requested and self._is_idle:
+            share = SHARE_IDLE
+        self._credit_ms = min(self._credit_ms + share * (now_ms - self._filled_ms), CREDIT_MS_MAX)
+        self._filled_ms = now_ms
+        return 0 if self._credit_ms >= 0 else min(1 - self._credit_ms / share, LOAD_WINDOW_MS)
+
+
+def next_piece_bytes(piece_bytes: int, read_bytes: int, cpu_ms: float, rate: int) -> int:
+    """Aim at PIECE_MS of CPU for a piece, and at most the bytes of a second."""
+    wanted = int(read_bytes * PIECE_MS / cpu_ms) if cpu_ms > 0 else PIECE_BYTES_MAX
+    return max(PIECE_BYTES_MIN, min(wanted, 4 * piece_bytes, rate, PIECE_BYTES_MAX))
+
+
+def scheduled_rate(total_bytes: int, interval_ms: int, rate_max: int) -> int:
+    """The bytes per second with which a pass takes a quarter of its interval."""
+    return min(max(4_000 * total_bytes // interval_ms, RATE_MIN), rate_max)

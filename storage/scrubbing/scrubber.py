@@ -1,0 +1,470 @@
+"""The scrubber of a broker: one task for each log directory, which reads one piece at a time.
+
+The scrubber only finds damaged batches (examining.py), and the broker repairs them. It repairs
+indexes and small files itself. Between two pieces it holds nothing but an offset, so retention,
+compaction and truncation never wait for it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import time
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, Protocol, TypeVar, cast
+
+from ottla.core.clock import Clock
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.problems import Problem, ProblemKind, named
+from storage import marks, names
+from storage.compaction.deletions import STATE_FILE, decode_state
+from storage.directory import LogDirectory
+from storage.examining import check_piece
+from storage.interpreter import computing
+from storage.log import Log
+from storage.manager import LogManager
+from storage.open_logs import PartitionKey
+from storage.repair import damaged_bytes, repair
+from storage.scrubbing.limits import PIECE_BYTES_MIN, CpuLimit, next_piece_bytes, scheduled_rate
+from storage.scrubbing.state import DAY_MS, STATE_NAME, Pass, ScrubState, load_state
+from storage.vfs import VfsFile, read_file_uncached, read_uncached, replace_file
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+TICK_MS: Final = 5_000
+SAVE_MS_MIN: Final = 250
+SAVE_MS_MAX: Final = 30_000
+IDLE_SAVE_MS: Final = 3_600_000
+OVERDUE_GRACE_MS: Final = 600_000
+"""Lets a small pass end before the alert, after a long stop or a jump of the clock."""
+PASSES_MAX: Final = 16
+ATTEMPTS_MAX: Final = 5
+REPEATS_MAX: Final = 100
+CACHED_RANGE_BYTES_MAX: Final = 4 << 20
+RETRY_MS: Final = 1_000
+EMPTY_PIECE_MS: Final = 10
+"""The pause after a piece without bytes, as when its segment was replaced meanwhile."""
+
+
+class CpuClock(Protocol):
+    """The module `time`."""
+
+    def process_time(self) -> float: ...
+    def thread_time(self) -> float: ...
+
+
+class Scrubber:
+    """An `interval_ms` of 0 leaves only requested passes. Without `cpu`, CPU has no limit."""
+
+    def __init__(
+        self,
+        logs: LogManager,
+        clock: Clock,
+        *,
+        interval_ms: int,
+        bytes_per_second: int,
+        cpu: CpuClock | None = time,
+    ) -> None:
+        self.logs = logs
+        self.clock = clock
+        self.interval_ms = interval_ms
+        self.bytes_per_second = bytes_per_second
+        self.cpu = cpu
+        self.cpu_limit = CpuLimit(clock.now_ms(), 1000 * cpu.process_time() if cpu else 0)
+        self.other_files: Callable[[LogDirectory], Awaitable[Sequence[str]]] | None = None
+        """Repairs files that storage does not know, and returns the paths of those that were
+        damaged in this directory."""
+        self.directories = [DirectoryScrub(self, one) for one in logs.directories]
+        self._cut_files: list[str] = []
+
+    @property
+    def is_running(self) -> bool:
+        return any(one.running() for one in self.directories)
+
+    async def run(self, opened: asyncio.Event | None = None) -> None:
+        """Run until cancelled. A pass must not begin before the logs are `opened`."""
+        if opened is not None:
+            await opened.wait()
+        async with asyncio.TaskGroup() as group:
+            for one in self.directories:
+                group.create_task(one.run())
+            while True:
+                logs = self.logs.logs()
+                paths = [cut.path for log in logs for cut in log.cut_files if not cut.is_torn]
+                del logs  # a deleted log must not stay open meanwhile
+                with contextlib.suppress(OSError):
+                    self._cut_files = paths and await asyncio.to_thread(self._existing, paths)
+                await asyncio.sleep(TICK_MS / 1000)
+
+    def _existing(self, paths: list[str]) -> list[str]:
+        return [path for path in paths if self.logs.vfs.exists(path)]
+
+    def start(self, topic: str | None = None) -> None:
+        """Request a pass over one topic, or over everything."""
+        if any(len(one.running()) >= PASSES_MAX for one in self.directories):
+            raise ProtocolError(
+                ErrorCode.POLICY_VIOLATION,
+                f"{PASSES_MAX} scrubs run already: wait for them, or run 'ottla scrub stop'",
+            )
+        self._change(lambda state: state.request(topic))
+
+    def stop(self) -> None:
+        self._change(lambda state: state.stop(self.interval_ms))
+
+    def reset_count(self) -> None:
+        self._change(lambda state: state.damage.clear())
+
+    async def until_saved(self) -> None:
+        """Wait up to a second until a change survives a crash."""
+        for _ in range(100):
+            if any(one.changed.is_set() or one.is_saving for one in self.directories):
+                await asyncio.sleep(0.01)
+
+    def _change(self, change: Callable[[ScrubState], None]) -> None:
+        for one in self.directories:
+            change(one.current())
+            one.changed.set()
+
+    def problems(self, broker_id: int) -> Iterator[Problem]:
+        for one in self.directories:
+            if not one.directory.offline:
+                yield from one.problems(broker_id)
+        if self._cut_files:
+            yield Problem(
+                ProblemKind.BYTES_SET_ASIDE,
+                "a start cut damaged bytes off the end of a log, and kept them in "
+                + named("file", self._cut_files),
+                "if the partition had no other in-sync replica, its last records are lost; delete "
+                "the files when you have no use for them",
+            )
+
+
+@dataclass(slots=True)
+class _Plan:
+    """The logs that a pass has left, last first. Logs that are created later are left to the next
+    pass, so that this one ends."""
+
+    walk: Pass
+    keys: list[PartitionKey]
+    total_bytes: int
+    piece_bytes: int = PIECE_BYTES_MIN
+    failures: int = 0
+    repeats: int = 0
+
+
+class DirectoryScrub:
+    """The passes over one log directory."""
+
+    def __init__(self, owner: Scrubber, directory: LogDirectory) -> None:
+        self.directory = directory
+        self.changed = asyncio.Event()
+        """Set while the state has a change that is to be saved at once."""
+        self.is_saving = False
+        self.read_bytes = 0
+        self._owner = owner
+        self._logs = owner.logs
+        self._clock = owner.clock
+        self._path = os.path.join(directory.path, STATE_NAME)
+        self._state = ScrubState(self._clock.timestamp_ms())
+        self._plans: list[_Plan] = []
+        self._started_ms = self._advanced_ms = self._saved_ms = self._clock.now_ms()
+        self._in_time_ms = self._started_ms  # when the scrub was last seen not to be overdue
+        self._next_read_ms = 0.0
+        self._counted = 0
+        self._cpu_ms = 0.0
+
+    def current(self) -> ScrubState:
+        """The state, with the present time and all damage that anybody has found."""
+        state, now_ms = self._state, self._clock.now_ms()
+        state.advance(self._clock.timestamp_ms(), now_ms - self._advanced_ms)
+        self._advanced_ms = now_ms
+        if count := self.directory.damage_count - self._counted:
+            self._counted += count
+            state.note_damage(count)
+            self.changed.set()
+        return state
+
+    def running(self) -> list[Pass]:
+        return [] if self.directory.offline else self._state.running()
+
+    def total_bytes(self, walk: Pass) -> int:
+        """An estimate, since the logs change."""
+        planned = sum(plan.total_bytes for plan in self._plans if plan.walk is walk)
+        return max(planned, walk.checked_bytes)
+
+    def problems(self, broker_id: int) -> Iterator[Problem]:
+        state, interval_ms, path = self.current(), self._owner.interval_ms, self.directory.path
+        yield from state.disk_problems(path, f"run 'ottla scrub reset-count --broker {broker_id}'")
+        age_ms = state.time_ms - (state.finished_ms or 0)
+        if state.error:
+            yield Problem(
+                ProblemKind.SCRUB_OVERDUE,
+                f"the last scrub of {path} is incomplete ({state.error})",
+                f"mend the cause, and run 'ottla scrub --broker {broker_id}'",
+            )
+        if not interval_ms or age_ms <= 2 * interval_ms:
+            self._in_time_ms = self._advanced_ms
+        elif self._advanced_ms - self._in_time_ms >= OVERDUE_GRACE_MS:
+            yield Problem(
+                ProblemKind.SCRUB_OVERDUE,
+                f"no scrub of {path} has finished for {age_ms / DAY_MS:.1f} days",
+                "'ottla scrub status' shows its progress; raise ottla.scrub.bytes.per.second or "
+                "ottla.scrub.interval.ms",
+            )
+
+    async def run(self) -> None:
+        if not self.directory.offline:
+            await self._load()
+        while not self.directory.offline:
+            self.current().schedule(self._owner.interval_ms)
+            await self._save_if_due()
+            self._plans = [self._plan(walk) for walk in self.running()]
+            for plan in self._plans:
+                if await self._wait_for_limits(plan.walk):
+                    await self._step(plan)
+            if not self._plans:
+                await self._pause(min(self._owner.interval_ms or TICK_MS, TICK_MS))
+
+    async def _load(self) -> None:
+        timestamp_ms = self._clock.timestamp_ms()
+        state = await asyncio.to_thread(load_state, self._logs.vfs, self._path, timestamp_ms)
+        if state.scrubbed_ms is None and not any(log.size_bytes for log in self._own_logs()):
+            state.scrubbed_ms = state.time_ms  # a new directory
+            self.changed.set()
+        for early in self._state.passes:
+            state.request(early.topic)
+        self._state, self._counted, self._advanced_ms = state, 0, self._clock.now_ms()
+
+    async def _save_if_due(self) -> None:
+        """The pause between two saves grows with the age of the process, so that a broker that is
+        killed every few seconds still makes progress."""
+        now_ms = self._clock.now_ms()
+        age_ms = max(self._saved_ms - self._started_ms, SAVE_MS_MIN)
+        pause_ms = min(age_ms, SAVE_MS_MAX) if self.running() else IDLE_SAVE_MS
+        if self.changed.is_set() or now_ms - self._saved_ms >= pause_ms:
+            self.changed.clear()
+            self._saved_ms, self.is_saving = now_ms, True
+            try:
+                await asyncio.to_thread(self._write, self._state.encode())
+            except OSError as error:
+                logger.info("%s was not saved: %s", self._path, error)
+            self.is_saving = False
+
+    def _write(self, content: bytes) -> None:
+        if not self._is_foreign():
+            replace_file(self._logs.vfs, self._path, content)
+
+    def _is_foreign(self) -> bool:
+        return marks.is_foreign(self._logs.vfs, self.directory.path, self.directory.directory_id)
+
+    def _own_logs(self) -> list[Log]:
+        return [log for log in self._logs.logs() if log.directory is self.directory]
+
+    def _plan(self, walk: Pass) -> _Plan:
+        for plan in self._plans:
+            if plan.walk is walk:
+                return plan
+        keys, total_bytes = [], 0
+        for log in self._own_logs():
+            if walk.topic in (None, log.topic):
+                total_bytes += log.size_bytes
+                key = (log.topic_id, log.partition)
+                if not walk.log_key or _text(key) >= walk.log_key:
+                    keys.append(key)
+        return _Plan(walk, sorted(keys, reverse=True), total_bytes)
+
+    # Limits
+
+    def _is_late(self, walk: Pass) -> bool:
+        return 0 < self._owner.interval_ms < 2 * (self._state.time_ms - walk.began_ms)
+
+    async def _wait_for_limits(self, walk: Pass) -> bool:
+        """False if the state has changed meanwhile."""
+        while not self.changed.is_set():
+            now_ms = self._clock.now_ms()
+            pause_ms = self._next_read_ms - now_ms
+            if pause_ms < 1 and (cpu := self._owner.cpu) is not None:
+                pause_ms = self._owner.cpu_limit.pause_ms(
+                    now_ms,
+                    1000 * cpu.process_time(),
+                    is_requested=walk.is_requested,
+                    is_late=self._is_late(walk),
+                )
+            if pause_ms < 1:
+                return True
+            await self._pause(pause_ms)
+        return False
+
+    async def _pause(self, pause_ms: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(pause_ms / 1000):
+                await self.changed.wait()
+
+    async def _in_thread(self, job: Callable[[], T]) -> T:
+        """Run `job`, and charge its CPU time to the limit."""
+        seconds = float if self._owner.cpu is None else self._owner.cpu.thread_time
+
+        def measured() -> T:
+            began = seconds()
+            try:
+                with computing():
+                    return job()
+            finally:
+                self._cpu_ms += 1000 * (seconds() - began)
+
+        before_ms = self._cpu_ms
+        try:
+            return await asyncio.to_thread(measured)
+        finally:
+            self._owner.cpu_limit.spend(self._cpu_ms - before_ms)
+
+    # Reading
+
+    async def _step(self, plan: _Plan) -> None:
+        """What fails again and again is left out and reported, so that the rest is still read."""
+        walk = plan.walk
+        try:
+            if plan.keys:
+                if await self._check_log(plan):
+                    plan.failures = 0
+                    return
+            elif walk.topic is None:
+                await self._check_own_files()
+        except (OSError, ProtocolError) as error:
+            plan.failures += 1
+            if plan.failures < ATTEMPTS_MAX:
+                self._next_read_ms = self._clock.now_ms() + RETRY_MS
+                return
+            walk.error = str(error)
+            logger.warning("the scrub of %s leaves something out: %s", self.directory.path, error)
+        except Exception as error:  # a broker that serves must not end because of its scrubber
+            walk.error = repr(error)
+            logger.exception("the scrub of %s leaves something out", self.directory.path)
+        plan.failures, plan.repeats, plan.piece_bytes = 0, 0, PIECE_BYTES_MIN
+        if plan.keys:
+            plan.keys.pop()
+            await asyncio.sleep(0)  # thousands of deleted logs may follow
+        else:
+            self.current().finish(walk)
+            self.changed.set()
+            logger.info("scrubbed %d bytes of %s", walk.checked_bytes, self.directory.path)
+
+    async def _check_log(self, plan: _Plan) -> bool:
+        """Check the next piece of the current log. Returns whether more of it is left."""
+        walk, key = plan.walk, plan.keys[-1]
+        log = self._logs.get_log(*key)
+        if log is None or log.directory is not self.directory or log.damaged:
+            return False  # deleted, copied to another directory, or to be replaced as a whole
+        if walk.log_key != _text(key):
+            damaged = await self._in_thread(partial(self._check_small_files, log))
+            if os.path.join(log.folder, STATE_FILE) in damaged and self._logs.get_log(*key) is log:
+                log.deletions.save()
+            self._note_repaired(damaged)
+            walk.log_key, walk.end_offset = _text(key), log.written_end_offset
+            walk.offset = log.segments[0].base_offset
+        if walk.offset >= min(walk.end_offset, log.written_end_offset):
+            await log.damage.settled()
+            return False
+        began_ms = max(self._clock.now_ms(), self._next_read_ms)
+        self._cpu_ms, damage_count = 0.0, self.directory.damage_count
+        reads: list[int] = []
+
+        def reopen(file: VfsFile) -> VfsFile:
+            # The check begins at an index entry, and reads beyond the last batch of the piece.
+            return cast(VfsFile, _UncachedFile(file, plan.piece_bytes * 5 // 4, reads))
+
+        offset, size = await check_piece(
+            log, walk.offset, plan.piece_bytes, reopen, self._in_thread
+        )
+        if self.directory.damage_count > damage_count:
+            await _repair_from_cache(log, walk.offset, offset)
+            await asyncio.to_thread(log.flush)  # saves a rebuilt index before the pass ends
+        plan.repeats = 0 if offset > walk.offset else plan.repeats + 1
+        if plan.repeats > REPEATS_MAX:
+            raise OSError(f"{log.folder} changes whenever offset {offset} is read")
+        walk.offset = offset
+        walk.checked_bytes += size
+        self.read_bytes += sum(reads)
+        rate = self._owner.bytes_per_second
+        if not (any(one.is_requested for one in self._state.passes) or self._is_late(walk)):
+            rate = scheduled_rate(plan.total_bytes, self._owner.interval_ms or 1, rate)
+        plan.piece_bytes = next_piece_bytes(plan.piece_bytes, size, self._cpu_ms, rate)
+        self._next_read_ms = began_ms + (1000 * sum(reads) / rate if size else EMPTY_PIECE_MS)
+        return True
+
+    def _check_small_files(self, log: Log) -> list[str]:
+        """Return the paths of the damaged ones. The file with the topic id is repaired here."""
+
+        def is_ours() -> bool:
+            return not self._is_foreign() and self._logs.get_log(log.topic_id, log.partition) is log
+
+        path = os.path.join(log.folder, names.PARTITION_METADATA)
+        content = marks.partition_metadata_text(log.topic_id)
+        damaged = [path] if marks.repair(self._logs.vfs, path, content, is_ours) else []
+        path = os.path.join(log.folder, STATE_FILE)
+        try:
+            with contextlib.suppress(FileNotFoundError):
+                decode_state(read_file_uncached(self._logs.vfs, path))
+        except DecodeError:
+            damaged += [path] if is_ours() else []
+        return damaged
+
+    async def _check_own_files(self) -> None:
+        if await self._in_thread(self._is_foreign):
+            raise OSError(f"{names.META_PROPERTIES} is missing, or belongs to another directory")
+        self._note_repaired(await self._in_thread(partial(self._logs.scrub_files, self.directory)))
+        if self._owner.other_files is not None:
+            self._note_repaired(await self._owner.other_files(self.directory))
+
+    def _note_repaired(self, paths: Sequence[str]) -> None:
+        for path in paths:
+            self.directory.damage_count += 1
+            logger.error("%s was damaged, and is written anew from memory", path)
+
+
+async def _repair_from_cache(log: Log, offset: int, end_offset: int) -> None:
+    """The page cache may still have what the disk has lost, and be the only intact copy."""
+    for damage in [one for one in log.damage.ranges if offset < one.end_offset <= end_offset]:
+        if 0 < damage.size <= CACHED_RANGE_BYTES_MAX:
+            file = log.segment_at(damage.base_offset).batches().file
+            cached = await damaged_bytes(log, damage, damage.size)
+            if len(cached) != damage.size:
+                continue
+            stored = await asyncio.to_thread(read_uncached, file, damage.size, damage.position)
+            if cached != stored and damage in log.damage.ranges:
+                with contextlib.suppress(ProtocolError):  # the cached bytes are damaged too
+                    await repair(log, damage.base_offset, damage.end_offset, cached)
+
+
+def _text(key: PartitionKey) -> str:
+    """Sorts like the key."""
+    return f"{key[0].hex()}-{key[1]:010d}"
+
+
+class _UncachedFile:
+    """The part of a `VfsFile` that the check of one piece uses.
+
+    The kernel does not read ahead of a direct read, so the first one includes `first_bytes`.
+    """
+
+    def __init__(self, file: VfsFile, first_bytes: int, sizes: list[int]) -> None:
+        self.path = file.path
+        self.size = file.size
+        self._file = file
+        self._first_bytes = first_bytes
+        self._sizes = sizes  # receives the size of each read from the disk
+        self._position, self._data = 0, b""
+
+    def pread(self, size: int, position: int) -> bytes:
+        if not 0 <= position - self._position <= len(self._data) - size:
+            wanted = size if self._data else max(size, self._first_bytes)
+            self._position, self._data = position, read_uncached(self._file, wanted, position)
+            self._sizes.append(len(self._data))
+        start = position - self._position
+        return self._data[start : start + size]

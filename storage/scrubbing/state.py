@@ -1,0 +1,140 @@
+"""What the scrubber remembers of one folder: its passes, and the damage that was found there.
+
+The file is a line of JSON and a line with its CRC-32C. Without a readable file, a pass is due. A
+file that is out of date only names an earlier pass, so it is never wrong.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from dataclasses import asdict, dataclass, field
+from typing import Final
+
+from crc32c import crc32c
+
+from ottla.core.problems import Problem, ProblemKind
+from storage.vfs import Vfs, read_file
+
+STATE_NAME: Final = "scrub.state"
+DAY_MS: Final = 86_400_000
+DAMAGE_DAYS: Final = 30
+DAMAGE_COUNT_ALERT: Final = 3
+"""So many damaged places within DAMAGE_DAYS are no accident."""
+
+
+@dataclass(slots=True)
+class Pass:
+    """One walk over the logs of a directory, in the order of their keys."""
+
+    began_ms: int
+    is_requested: bool = False
+    topic: str | None = None
+    """None: all logs, and the directory's own files."""
+    log_key: str = ""
+    """The log that is being read. All logs with a lower key are done."""
+    offset: int = 0
+    end_offset: int = 0
+    """Where that log ended when its turn came. A fast producer must not keep the pass there."""
+    checked_bytes: int = 0
+    error: str = ""
+
+
+@dataclass(slots=True)
+class ScrubState:
+    """All times but `timestamp_ms` are values of `time_ms`. The methods are pure."""
+
+    timestamp_ms: int
+    """The wall time of the last `advance`."""
+    time_ms: int = 0
+    """The folder's own clock. It follows the faster of wall time and monotonic time, and never
+    goes back. A clock that was wrong can therefore make a pass early, but not late."""
+    scrubbed_ms: int | None = None
+    """When the last complete pass began."""
+    finished_ms: int | None = None
+    error: str = ""
+    """Why a pass left something out. Only a pass over everything clears it."""
+    was_stopped: bool = False
+    """Whether a stop has ended the last requested pass."""
+    paused_until_ms: int = 0
+    passes: list[Pass] = field(default_factory=list)
+    damage: list[list[int]] = field(default_factory=list)
+    """[day, number of damaged places], for the last DAMAGE_DAYS."""
+
+    def advance(self, timestamp_ms: int, elapsed_ms: int = 0) -> None:
+        self.time_ms += max(timestamp_ms - self.timestamp_ms, elapsed_ms)
+        self.timestamp_ms = timestamp_ms
+        while self.damage and self.damage[0][0] < self.time_ms // DAY_MS - DAMAGE_DAYS:
+            del self.damage[0]
+
+    def schedule(self, interval_ms: int) -> None:
+        """Begin a pass if one is due. An interval of 0 turns the schedule off."""
+        is_due = self.scrubbed_ms is None or self.time_ms - self.scrubbed_ms >= interval_ms
+        if not interval_ms:
+            self.passes = [one for one in self.passes if one.is_requested]
+        elif is_due and all(one.topic is not None for one in self.passes):
+            self.passes.append(Pass(self.time_ms))
+
+    def request(self, topic: str | None) -> None:
+        """Join the same request, or begin a pass. A scheduled pass is not joined, because it may
+        have read a part days ago."""
+        self.was_stopped = False
+        if not any(one.is_requested and one.topic == topic for one in self.passes):
+            self.passes.append(Pass(self.time_ms, is_requested=True, topic=topic))
+
+    def stop(self, interval_ms: int) -> None:
+        """End the requested passes. The scheduled one keeps its position, and continues by itself
+        after a day."""
+        self.was_stopped |= any(one.is_requested for one in self.passes)
+        self.passes = [one for one in self.passes if not one.is_requested]
+        self.paused_until_ms = self.time_ms + min(interval_ms, DAY_MS)
+
+    def running(self) -> list[Pass]:
+        """The passes that take turns. The scheduled one waits for a request that replaces it."""
+        requested = [one for one in self.passes if one.is_requested]
+        if self.time_ms < self.paused_until_ms or any(one.topic is None for one in requested):
+            return requested
+        return [*self.passes]
+
+    def finish(self, done: Pass) -> None:
+        self.passes = [one for one in self.passes if one is not done]
+        if done.error or done.topic is None:
+            self.error = done.error
+        if done.topic is None:
+            self.scrubbed_ms, self.finished_ms = done.began_ms, self.time_ms
+            self.passes = [one for one in self.passes if one.is_requested]
+
+    def note_damage(self, count: int) -> None:
+        if not self.damage or self.damage[-1][0] != self.time_ms // DAY_MS:
+            self.damage.append([self.time_ms // DAY_MS, 0])
+        self.damage[-1][1] += count
+
+    @property
+    def damage_count(self) -> int:
+        return sum(count for _, count in self.damage)
+
+    def disk_problems(self, folder: str, way_out: str) -> list[Problem]:
+        if self.damage_count < DAMAGE_COUNT_ALERT:
+            return []
+        cause = (
+            f"the disk of {folder} keeps damaging data: {self.damage_count} places within "
+            f"{DAMAGE_DAYS} days"
+        )
+        remedy = f"check it with 'dmesg' and 'smartctl -a', and replace it, or else {way_out}"
+        return [Problem(ProblemKind.DISK_DAMAGES_DATA, cause, remedy)]
+
+    def encode(self) -> bytes:
+        text = json.dumps(asdict(self)).encode()
+        return b"%s\n%08x\n" % (text, crc32c(text))
+
+
+def load_state(vfs: Vfs, path: str, timestamp_ms: int) -> ScrubState:
+    """Return the stored state, or a new one. Blocks."""
+    with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+        text, checksum = read_file(vfs, path).splitlines()
+        if int(checksum, 16) == crc32c(text):
+            fields = json.loads(text)
+            state = ScrubState(**fields | {"passes": [Pass(**one) for one in fields["passes"]]})
+            state.advance(timestamp_ms)
+            return state
+    return ScrubState(timestamp_ms)

@@ -1,0 +1,73 @@
+"""Reads of what the disk holds. They neither use the page cache nor add to it.
+
+A cached page hides the damage below it until the kernel drops the page. Where the file system has
+no direct reads, and for files in memory, these are ordinary reads.
+"""
+
+from __future__ import annotations
+
+import errno
+import io
+import mmap
+import os
+from contextlib import closing
+from typing import Final
+
+from ottla.core.operating_system import DIRECT_BYTES, open_for_direct_reads
+from storage.vfs.interface import OpenMode, Vfs, VfsFile
+
+UNREADABLE_PAGES_MAX: Final = 16
+"""Of one read. With more, the whole disk counts as failed."""
+
+
+def read_uncached(file: VfsFile, size: int, position: int) -> bytes:
+    """Like `file.pread`. Blocks. The kernel first writes the range's unwritten pages.
+
+    A page that the disk cannot read is returned as zeros, so that it fails its checksum like any
+    other damage.
+    """
+    try:
+        descriptor = open_for_direct_reads(file.fileno(), file.path) if size else None
+    except io.UnsupportedOperation:  # a file in memory
+        descriptor = None
+    if descriptor is None:
+        return file.pread(size, position)
+    try:
+        skipped = position % DIRECT_BYTES
+        size = max(0, min(size, file.size() - position))
+        return _read_pages(descriptor, skipped + size, position - skipped)[skipped:]
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # the file system needs another alignment
+            raise
+        return file.pread(size, position)
+    finally:
+        os.close(descriptor)
+
+
+def read_file_uncached(vfs: Vfs, path: str) -> bytes:
+    """Return the whole content of a small file."""
+    with closing(vfs.open(path, OpenMode.READ)) as file:
+        return read_uncached(file, file.size(), 0)
+
+
+def _read_pages(descriptor: int, size: int, position: int) -> bytes:
+    # A mapping is aligned, as a direct read requires.
+    pages = memoryview(mmap.mmap(-1, size + -size % DIRECT_BYTES or DIRECT_BYTES, mmap.MAP_PRIVATE))
+    filled = unreadable = 0
+    step = len(pages)
+    while filled < size and not filled % DIRECT_BYTES:
+        try:
+            count = os.preadv(descriptor, [pages[filled : filled + step]], position + filled)
+        except OSError as error:
+            if error.errno != errno.EIO or unreadable == UNREADABLE_PAGES_MAX:
+                raise
+            if step > DIRECT_BYTES:
+                step = DIRECT_BYTES
+                continue
+            unreadable += 1
+            count = step
+            pages[filled : filled + step] = bytes(step)
+        if not count:
+            break
+        filled += count
+    return bytes(pages[: min(filled, size)])
