@@ -13,6 +13,7 @@ what it could:
         be undeleted, protected topics, demoted brokers, leaders that resign, replicas that report
         slow disks, connection limits for single addresses, the archive: backups, restores and
         tiered topics, groups of users and cut-offs
+    28  replicas that repair each other's batches, and that agree on what compaction removes
 
 A new cluster begins at the latest level. An existing one keeps its level until somebody finalizes a
 higher one with UpdateFeatures. The active controller proposes that only while every node supports
@@ -42,7 +43,7 @@ RULES_FEATURE: Final = "metadata.version"
 LEVEL_MIN: Final = 7
 """The lowest level that clients see. No cluster of Ottla is below `LEVEL_FIRST`."""
 LEVEL_FIRST: Final = 25
-LEVEL_MAX: Final = 27
+LEVEL_MAX: Final = 28
 """The latest level that this release supports."""
 
 _ADDRESS_LIMITS: Final = "max.connections.per.ip.overrides"

@@ -10,8 +10,8 @@ The mark, `voter.mark`, is text, one `key=value` a line, the last line the CRC-3
 
     version=1, cluster.id, node.id, voters (ids, ascending), directory.id (22 characters), state
 
-Versions 2 and 3 have the same content. A voter writes them when its cluster has finalized level 26
-or 27 (controller/rules.py), so that earlier releases cannot start this voter. If a crash or a full
+Versions 2 to 4 have the same content. A voter writes them when its cluster has finalized level 26
+to 28 (controller/rules.py), so that earlier releases cannot start this voter. If a crash or a full
 disk prevents that, the voter writes the version after its next start.
 
 `voters` lists the founders of the cluster, this node among them. An empty list means that this node
@@ -48,7 +48,7 @@ from storage.vfs import OsVfs, Vfs, read_file, replace_file
 
 MARK_NAME = "voter.mark"
 _FIRST_VERSION = "1"
-_VERSIONS = (_FIRST_VERSION, "2", "3")
+_VERSIONS = (_FIRST_VERSION, "2", "3", "4")
 """One for each level, from LEVEL_FIRST on."""
 
 
@@ -148,25 +148,30 @@ def read_mark(directory: str, vfs: Vfs) -> VoterMark | None:
         return None
     content = read_file(vfs, path)
     refuse_newer_mark(path, content, int(_VERSIONS[-1]))
-    text, _, checksum = content.rpartition(b"crc32c=")
     try:
-        if int(checksum, 16) != crc32c.crc32c(text):
-            raise ValueError("it fails its checksum")
-        fields = dict(line.split("=", 1) for line in text.decode().splitlines())
-        if fields["version"] not in _VERSIONS:
-            raise ValueError(f"there is no format version {fields['version']}")
-        return VoterMark(
-            cluster_id=fields["cluster.id"],
-            node_id=int(fields["node.id"]),
-            voters=tuple(int(voter) for voter in fields["voters"].split(",") if voter),
-            directory_id=uuid_from_text(fields["directory.id"]),
-            state=MarkState(fields["state"]),
-            version=fields["version"],
-        )
+        return decode_mark(content)
     except (ValueError, KeyError) as error:
         raise ConfigError(
             f"{path} cannot be read ({error}): restore it from a copy, or {AGAIN}"
         ) from error
+
+
+def decode_mark(content: bytes) -> VoterMark:
+    """Raises ValueError or KeyError if `content` is damaged."""
+    text, _, checksum = content.rpartition(b"crc32c=")
+    if int(checksum, 16) != crc32c.crc32c(text):
+        raise ValueError("it fails its checksum")
+    fields = dict(line.split("=", 1) for line in text.decode().splitlines())
+    if fields["version"] not in _VERSIONS:
+        raise ValueError(f"there is no format version {fields['version']}")
+    return VoterMark(
+        cluster_id=fields["cluster.id"],
+        node_id=int(fields["node.id"]),
+        voters=tuple(int(voter) for voter in fields["voters"].split(",") if voter),
+        directory_id=uuid_from_text(fields["directory.id"]),
+        state=MarkState(fields["state"]),
+        version=fields["version"],
+    )
 
 
 def refuse_newer_folder(directory: str, vfs: Vfs) -> None:

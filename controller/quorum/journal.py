@@ -19,7 +19,9 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from typing import TypeAlias, TypeVar, overload
+from typing import NamedTuple, TypeAlias, TypeVar, overload
+
+from crc32c import crc32c
 
 from controller.quorum import journal_format as layout
 from controller.quorum.journal_format import Header, RecordKind, refuse_newer
@@ -47,6 +49,15 @@ def damaged(path: str, reason: str) -> ConfigError:
     return ConfigError(f"{path} is damaged ({reason}): do not start this voter with it; {AGAIN}")
 
 
+class Synced(NamedTuple):
+    """What the file of one generation must contain. `checksum` is the CRC-32C up to `end`."""
+
+    generation: int
+    size: int
+    end: int
+    checksum: int
+
+
 class Compaction:
     """A new journal file that is being written. `write` may run in another thread. Only the
     journal's own thread uses the rest. Until the new file is in use, that thread appends to the old
@@ -58,6 +69,7 @@ class Compaction:
         self.file: VfsFile | None = None
         self.end = layout.RECORDS_START
         self.size = size
+        self.checksum = 0
         self._vfs = vfs
         self._path = path
         self.bodies = bodies
@@ -68,7 +80,9 @@ class Compaction:
             self._vfs.unlink(self._path)
         content = bytearray(self.header.encode())
         for body in self.bodies:
-            content += layout.encode_record(body, len(content), 0, self.header.seed)
+            # The file is used only after its sync, so no crash tears these records.
+            content += layout.encode_record(body, len(content), len(content), self.header.seed)
+        self.checksum = crc32c(content)
         self.end = len(content)
         self.size = max(self.size, 2 * self.end)
         content += bytes(self.size - len(content))
@@ -100,7 +114,10 @@ class Journal:
         self._commit_noted = 1
         self._compaction: Compaction | None = None
         self._broken = False
+        self._checksum = 0
         self.sync_count = 0
+        self.synced: Synced | None = None
+        """Any thread may read it. None while the file is replaced."""
 
     # Opening
 
@@ -195,6 +212,7 @@ class Journal:
             journal._check_committed()
         except DecodeError as error:
             raise damaged(path, str(error)) from error
+        journal._checksum = crc32c(memoryview(content)[: found.end])
         return journal, found, len(content)
 
     def _replay(self, body: bytes) -> None:
@@ -343,7 +361,12 @@ class Journal:
         self.sync_count += 1
         self._end += len(self._pending)
         self._durable = self._end
+        self._note_synced(crc32c(self._pending, self._checksum))
         self._pending.clear()
+
+    def _note_synced(self, checksum: int) -> None:
+        self._checksum = checksum
+        self.synced = Synced(self.header.generation, self._size, self._end, checksum)
 
     def _guarded(self, action: Callable[[], _T]) -> _T:
         check(not self._broken, "the journal is closed or failed")
@@ -416,11 +439,13 @@ class Journal:
         _write_at(compaction.file, content, compaction.end)
         compaction.file.fsync()
         compaction.end += len(content)
+        compaction.checksum = crc32c(content, compaction.checksum)
         compaction.size = max(compaction.size, compaction.end)
 
     def _adopt(self, compaction: Compaction) -> None:
         new = compaction.file
         check(new is not None, "a compaction is finished before it is written")
+        self.synced = None
         self._guarded(self._rename_into_place)
         if self._file is not None:
             with contextlib.suppress(OSError):
@@ -429,6 +454,7 @@ class Journal:
         self.header = compaction.header
         self._end = self._durable = compaction.end
         self._size = compaction.size
+        self._note_synced(compaction.checksum)
 
     def _rename_into_place(self) -> None:
         self._vfs.rename(f"{self._folder}/{NEW_FILE_NAME}", f"{self._folder}/{FILE_NAME}")

@@ -29,6 +29,7 @@ from controller.quorum.metadata_log import (
 from controller.quorum.outcomes import Applied, Declined, Lost, Outcome, Refused
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
+from controller.quorum.voter_files import VoterFiles
 from controller.quorum.voter_set import VoterNode
 from controller.quorum.voter_thread import VoterThread
 from controller.upgrades import Software
@@ -118,6 +119,11 @@ class RaftMetadataLog:
     @property
     def is_alone(self) -> bool:
         return self._voter.is_alone
+
+    @property
+    def files(self) -> VoterFiles:
+        """Only after `start`."""
+        return self._voter.files
 
     def progress(self) -> Progress:
         return self._voter.progress()

@@ -68,6 +68,9 @@ class SnapshotStore:
         self._outgoing: dict[Any, OutgoingSnapshot] = {}
         self._incoming = IncomingSnapshot()
         self.was_restored = False
+        self.is_rewrite_due = False
+        """Any thread sets it if the snapshot or the journal is damaged. A compaction replaces both
+        from memory."""
 
     # Start
 
@@ -104,6 +107,10 @@ class SnapshotStore:
     # Compaction
 
     @property
+    def has_snapshot(self) -> bool:
+        return self._index > 1
+
+    @property
     def is_compacting(self) -> bool:
         return self._running is not None
 
@@ -114,12 +121,12 @@ class SnapshotStore:
                 self._finish(journal, now)
             return
         grown = journal.bytes_used - self._bytes_after_compaction
-        due = (
+        due = applied > self._index and (
             applied - self._index >= self._timings.snapshot_entries
             or grown >= self._timings.snapshot_bytes
         )
         position = applied - journal[0][1]
-        if not due or applied <= self._index or position < 1 or now < self._retry_at:
+        if not (due or self.is_rewrite_due) or position < 1 or now < self._retry_at:
             return
         try:
             snapshot = state.snapshot(journal[position - 1], journal[position])
@@ -163,6 +170,7 @@ class SnapshotStore:
 
     def _note(self, index: int, journal: Journal) -> None:
         self._index = index
+        self.is_rewrite_due = False
         self._bytes_after_compaction = journal.bytes_used
 
     # Sending; called by the library
@@ -174,7 +182,7 @@ class SnapshotStore:
             return None
         outgoing = self._outgoing.get(node)
         if outgoing is None:
-            loaded = load_snapshot(self._vfs, self._folder)
+            loaded = self._load_to_send()
             if loaded is None:
                 return None
             snapshot, content = loaded
@@ -185,6 +193,17 @@ class SnapshotStore:
         if piece[2]:
             del self._outgoing[node]
         return piece
+
+    def _load_to_send(self) -> tuple[Snapshot, bytes] | None:
+        if not self.is_rewrite_due:
+            try:
+                return load_snapshot(self._vfs, self._folder)
+            except ConfigError:
+                _log.error(
+                    "%s/%s is damaged, and is written anew from memory", self._folder, FILE_NAME
+                )
+                self.is_rewrite_due = True
+        return None
 
     def cancelTransmisstion(self, node: Any) -> None:
         self._outgoing.pop(node, None)

@@ -21,7 +21,7 @@ from dataclasses import replace
 
 from controller.quorum import library
 from controller.quorum.applied import AppliedState
-from controller.quorum.bootstrap import check_founders, keep_out_earlier_releases, open_voter
+from controller.quorum.bootstrap import check_founders, open_voter
 from controller.quorum.description import describe_quorum
 from controller.quorum.disk_probe import DiskProbe
 from controller.quorum.engine import ForeignLeader, GuardedSyncObj
@@ -46,6 +46,7 @@ from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
 from controller.quorum.transport import Identity, Transport
+from controller.quorum.voter_files import VoterFiles
 from controller.quorum.voter_set import VoterSet, founders
 from controller.rules import LEVEL_FIRST
 from controller.timeouts import Stall
@@ -93,7 +94,8 @@ class VoterThread:
         self._transport: Transport | None = None
         self._marked_level = LEVEL_FIRST
         """The level for which this voter has written its mark, or tried to."""
-        self._write_mark: Callable[[int], None] = lambda level: None
+        self.files: VoterFiles
+        """Set by `start`."""
         self._resigning = False
         self._resign_at = float("-inf")
         self._probe: DiskProbe | None = None
@@ -316,7 +318,6 @@ class VoterThread:
         mark, journal = open_voter(directory, self._node_id, vfs)
         undo.callback(journal.close)
         self._marked_level = mark.level
-        self._write_mark = lambda level: keep_out_earlier_releases(directory, level, vfs)
         identity = Identity(
             mark.cluster_id,
             self._node_id,
@@ -336,6 +337,7 @@ class VoterThread:
         snapshots = SnapshotStore(
             vfs, directory, timings, worker=worker, has_credit=transport.has_credit
         )
+        self.files = VoterFiles(vfs, directory, mark, journal, snapshots)
         engine = GuardedSyncObj(
             self._node_id,
             founders(self._voters),
@@ -411,7 +413,7 @@ class VoterThread:
     def _mark_level(self) -> None:
         self._marked_level = self.level
         try:
-            self._write_mark(self.level)
+            self.files.mark_level(self.level)
         except OSError as error:
             _log.warning(
                 "the mark of this voter cannot be updated before its next start: %s", error

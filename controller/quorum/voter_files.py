@@ -1,0 +1,120 @@
+"""Finds damage in the files of a running voter, and has them written anew from memory.
+
+A voter reads its files only at a start, and refuses to start with a damaged one. While it runs, its
+memory has all that they contain.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+from dataclasses import replace
+from typing import Final
+
+from crc32c import crc32c
+
+from controller.quorum import journal, snapshot
+from controller.quorum.bootstrap import (
+    MARK_NAME,
+    VoterMark,
+    decode_mark,
+    keep_out_earlier_releases,
+    mark_version,
+    write_mark,
+)
+from controller.quorum.snapshot_store import SnapshotStore
+from ottla.core.errors import ConfigError
+from storage.vfs import OpenMode, Vfs, VfsFile, read_file_uncached, read_uncached
+
+logger = logging.getLogger(__name__)
+
+_PIECE_BYTES: Final = 1 << 20
+_CRC_BYTES: Final = 4
+
+
+class VoterFiles:
+    """The methods block, may run in any thread, and raise the OSError of the disk."""
+
+    def __init__(
+        self, vfs: Vfs, folder: str, mark: VoterMark, log: journal.Journal, snapshots: SnapshotStore
+    ) -> None:
+        self.read_bytes = 0
+        """By the last scrub."""
+        self._vfs = vfs
+        self._folder = folder
+        self._mark = mark
+        self._journal = log
+        self._snapshots = snapshots
+        self._mark_lock = threading.Lock()
+
+    @property
+    def is_rewrite_due(self) -> bool:
+        return self._snapshots.is_rewrite_due
+
+    def mark_level(self, level: int) -> None:
+        """Keep releases without this level from starting the voter."""
+        with self._mark_lock:
+            self._mark = replace(self._mark, version=mark_version(level))
+            try:
+                keep_out_earlier_releases(self._folder, level, self._vfs)
+            except ConfigError:
+                write_mark(self._vfs, self._folder, self._mark)
+
+    def scrub(self) -> list[str]:
+        """Return the names of the damaged files. The mark is repaired at once, the others once
+        `is_rewrite_due` is false.
+
+        A folder without a mark, or with another voter's, is not touched: it may be another disk.
+        """
+        self.read_bytes = 0
+        damaged = []
+        try:
+            found = decode_mark(read_file_uncached(self._vfs, f"{self._folder}/{MARK_NAME}"))
+            if found.directory_id != self._mark.directory_id:
+                return []
+        except FileNotFoundError:
+            return []
+        except (ValueError, KeyError):
+            damaged.append(MARK_NAME)
+            with self._mark_lock:
+                write_mark(self._vfs, self._folder, self._mark)
+        if not self.is_rewrite_due:
+            intact = {
+                journal.FILE_NAME: self._is_journal_intact(),
+                snapshot.FILE_NAME: self._is_snapshot_intact(),
+            }
+            damaged += [name for name in intact if not intact[name]]
+            if not all(intact.values()):
+                self._snapshots.is_rewrite_due = True
+        for name in damaged:
+            logger.error("%s/%s is damaged, and is written anew from memory", self._folder, name)
+        return damaged
+
+    def _is_journal_intact(self) -> bool:
+        if (synced := self._journal.synced) is None:
+            return True
+        with contextlib.suppress(FileNotFoundError), self._open(journal.FILE_NAME) as file:
+            if file.size() >= synced.size and self._checksum(file, synced.end) == synced.checksum:
+                return True
+        later = self._journal.synced  # a compaction may have replaced the file meanwhile
+        return later is None or later.generation != synced.generation
+
+    def _is_snapshot_intact(self) -> bool:
+        if not self._snapshots.has_snapshot:
+            return True
+        with contextlib.suppress(FileNotFoundError), self._open(snapshot.FILE_NAME) as file:
+            if (end := file.size() - _CRC_BYTES) > 0:
+                stored = int.from_bytes(read_uncached(file, _CRC_BYTES, end), "little")
+                return self._checksum(file, end) == stored
+        return False
+
+    def _open(self, name: str) -> contextlib.closing[VfsFile]:
+        return contextlib.closing(self._vfs.open(f"{self._folder}/{name}", OpenMode.READ))
+
+    def _checksum(self, file: VfsFile, end: int) -> int:
+        checksum = 0
+        for start in range(0, end, _PIECE_BYTES):
+            checksum = crc32c(read_uncached(file, min(_PIECE_BYTES, end - start), start), checksum)
+        self.read_bytes += end
+        return checksum
