@@ -33,7 +33,7 @@ from broker.common.settings.archive import ArchiveSettings
 from broker.generated import archiving_pb2 as pb
 from controller.rules import level_fault
 from controller.state import ClusterState, TopicMetadata
-from ottla.core.clock import Clock, client_timestamp_ms
+from ottla.core.clock import Clock, client_timestamp_ms, node_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.archive import layout
 from storage.archive.manifests import latest_manifest, read_message, write_message
@@ -327,7 +327,8 @@ class Coordinator:
             settings = await Work(partial(cluster_settings.snapshot, state))
             wanted = await draft.begin(state, topics, cut, self._cluster.log_config)
             await self._upload_all(draft, _by_leader(wanted, cut), is_routine=is_routine)
-            self.lag, lacking = await Work(partial(draft.finish, cut))
+            node_time = partial(node_timestamp_ms, self._clock)
+            self.lag, lacking = await Work(partial(draft.finish, cut, node_time))
             obstacle = cut.obstacle or lacking or _restoring(state)
             manifest, key = draft.manifest, self._new_manifest_key(draft.manifest.generation)
             if obstacle is None and any(topic.is_backed_up for topic in manifest.topics):

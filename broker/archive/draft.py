@@ -185,7 +185,7 @@ class Draft:
             f"; the restore point '{points[-1].name}' is kept" if points else "",
         )
 
-    def finish(self, cut: Cut) -> tuple[int, str | None]:
+    def finish(self, cut: Cut, node_time: Callable[[int], int]) -> tuple[int, str | None]:
         """Apply retention. Returns the offsets that are not uploaded, and why the manifest is no
         restore point."""
         lag, lacking = 0, []
@@ -198,7 +198,7 @@ class Draft:
                 if topic.is_backed_up and not (position and planning.is_at(partition, position)):
                     lacking.append(f"{topic.name}-{index}")
                 if config is not None:
-                    planning.apply_retention(partition, config, cut.timestamp_ms)
+                    planning.apply_retention(partition, config, cut.timestamp_ms, node_time)
         if not lacking:
             return lag, None
         return lag, self.error or f"the upload of {named('partition', lacking)} is not complete"

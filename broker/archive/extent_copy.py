@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+import contextlib
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 from crc32c import crc32c
 
 from ottla.core.clock import Clock
+from storage.checking import SliceCheck
 from storage.pace import wait
 from storage.slices import LogSlice, TargetedSlice
 from storage.time_slicing import FREE_STEPS, pause
@@ -58,10 +59,9 @@ class Pauses:
 
 
 class ExtentCopy:
-    """Fills `target` with the bytes of `slices`, just ahead of the scanner that checks them.
+    """Fills `target` with the bytes of `slices`, and checks each step while the CPU's cache has it.
 
-    The checksums therefore find the bytes in the CPU's cache. The event loop copies what is in the
-    page cache, and a thread of `reader` copies the rest.
+    The event loop copies what is in the page cache, and a thread of `reader` copies the rest.
 
     `check_leader` runs after each read, and raises if the log may have been truncated. The bytes of
     such a log must not count as damage.
@@ -75,45 +75,54 @@ class ExtentCopy:
         pauses: Pauses,
         check_leader: Callable[[], object],
     ) -> None:
-        self.crc32c = 0
-        """Of the bytes that are loaded."""
-        self._slices = deque(slices)
+        self.offset = 0
+        """The base offset of the slice that is being copied."""
+        self._slices = slices
         self._target = target
         self._reader = reader
         self._pauses = pauses
         self._check_leader = check_leader
-        self._slice_start = 0  # the three are positions in `target`
-        self._read_end = 0
-        self._loaded_end = 0
 
-    def load(self, size: int) -> None:
-        """Provide the first `size` bytes, or all. Only for use inside a `Work`. OSError."""
-        while (start := self._loaded_end) < size and start < len(self._target):
+    def run(self) -> int:
+        """Return the CRC of `target`. Only for use inside a `Work`. DamagedBatch, OSError."""
+        position = crc = 0
+        for found in self._slices:
+            self.offset = found.base_offset
+            crc = self._copy(found, self._target[position : position + found.size], crc)
+            position += found.size
+        return crc
+
+    def _copy(self, found: LogSlice, target: memoryview, crc: int) -> int:
+        check, read_end, end = SliceCheck(found), 0, 0
+        while (start := end) < len(target):
             end = start + STEP_BYTES * (1 if self._pauses.are_on else STEPS_AT_ONCE)
-            if start == self._read_end:
-                self._read(end - start)
-            end = self._loaded_end = min(end, self._read_end)
-            self.crc32c = crc32c(self._target[start:end], self.crc32c, gil_release_mode=0)
+            if start == read_end:
+                read_end += self._read(found, target[start:], start, end - start)
+                self._check_leader()
+            end = min(end, read_end)
+            crc = crc32c(target[start:end], crc, gil_release_mode=0)
+            while not check.is_done and check.checked_bytes + check.piece_bytes <= end:
+                check.add(target[check.checked_bytes :][: check.piece_bytes])
+                pause(FREE_STEPS)
             if seconds := self._pauses.after(end - start):
                 wait(asyncio.sleep(seconds))
             else:
                 pause(FREE_STEPS)
+        return crc
 
-    def _read(self, size: int) -> None:
-        """Read up to `size` bytes from the page cache, or else the rest of the slice."""
-        found, start = self._slices[0], self._read_end - self._slice_start
-        rest = self._target[self._read_end : self._slice_start + found.size]
-        count = read_cached_into(found.file, rest[:size], found.position + start)
-        if not count:
+    def _read(self, found: LogSlice, rest: memoryview, start: int, size: int) -> int:
+        """Read up to `size` bytes from the page cache, or else all of `rest`. Return how many."""
+        with contextlib.suppress(OSError):
+            if count := read_cached_into(found.file, rest[:size], found.position + start):
+                return count
+        try:
             wait(self._read_in_thread(TargetedSlice(found, rest, start)))
-            count = len(rest)
-        self._check_leader()
-        self._read_end += count
-        if count == len(rest):
-            self._slices.popleft()
-            self._slice_start = self._read_end
+        except OSError:
+            wait(self._read_in_thread(found))  # reports a short file or a bad sector as damage
+            raise
+        return len(rest)
 
-    async def _read_in_thread(self, found: TargetedSlice) -> None:
+    async def _read_in_thread(self, found: LogSlice) -> None:
         read: asyncio.Future[bytes | OSError] = asyncio.get_running_loop().create_future()
         self._reader.read(found, lambda outcome: None if read.done() else read.set_result(outcome))
         if isinstance(outcome := await read, OSError):

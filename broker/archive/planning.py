@@ -84,18 +84,26 @@ def raise_start(partition: Partition, offset: int) -> None:
         del partition.epochs[0]
 
 
-def apply_retention(partition: Partition, config: LogConfig, timestamp_ms: int) -> None:
-    """Apply the total retention of a tiered topic. Only the archive's bytes count, each once."""
+def apply_retention(
+    partition: Partition,
+    config: LogConfig,
+    timestamp_ms: int,
+    node_time: Callable[[int], int] = int,
+) -> None:
+    """Apply the total retention of a tiered topic. Only the archive's bytes count, each once.
+
+    `node_time` translates a client's timestamp to the time of a clock that a test has moved.
+    """
     if not config.deletes or not partition.extents:
         return
     extents = partition.extents if config.retention_bytes is not None else partition.extents[:64]
     count = decide_deletable(
         [
-            SegmentAge(one.records_bytes, one.end_offset, one.retention_timestamp_ms)
+            SegmentAge(one.records_bytes, one.end_offset, node_time(one.retention_timestamp_ms))
             for one in extents
         ],
         replace(config, is_tiered=False),  # that of a tiered log would be its local retention
-        timestamp_ms=timestamp_ms,
+        timestamp_ms=node_time(timestamp_ms),
         log_start_offset=partition.start_offset,
         high_watermark=partition.end_offset,
     )

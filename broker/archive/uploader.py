@@ -1,6 +1,7 @@
 """What a leader does for the archive coordinator: report its offsets, and upload its batches.
 
-It decides nothing. What it uploads counts only once a manifest names it.
+It decides nothing. What it uploads counts only once a manifest names it. Every batch is checked,
+and an upload ends before a damaged one.
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.archive.packing import EXTENT_BYTES_MAX, Packer, Scanner, SpareBuffers
 from storage.archive.store import ArchiveError, Store
+from storage.damage import NotRepaired
+from storage.errors import DamagedBatch
 from storage.generated.archive_pb2 import Partition as ArchivedPartition
 from storage.lookups import when_cached
 from storage.time_slicing import ITEMS_PER_TURN, Work, paced
@@ -32,6 +35,8 @@ SMALL_EXTENT_BYTES: Final = 1024 * 1024
 be deleted."""
 OWN_OBJECT_BYTES: Final = 16 * 1024 * 1024
 """An object of this size ends with its topic, so that retention frees it as a whole."""
+REPAIR_WAIT_MS: Final = 250
+"""The other partitions of an upload wait this long for the repair of one."""
 
 
 class Replicas(Protocol):
@@ -173,8 +178,8 @@ class Uploader:
                 return pb.RangeResult(diverged_offset=offset)
             try:
                 uploaded = await self._upload_range(log, wanted, packers, ends_ms)
-            except DecodeError as error:
-                log.fail_damaged(error)  # another replica then leads
+            except DecodeError:  # slices contradict each other
+                log.damage.suspect(wanted.from_offset, wanted.to_offset)
                 raise
         except ProtocolError as error:
             return pb.RangeResult(error=error.message or error.code.name)
@@ -195,6 +200,7 @@ class Uploader:
         scanner = Scanner(offset, known_offset, known.open_transactions)
         # A truncation needs another leader epoch.
         check_leader = partial(self._led, wanted.topic_id, wanted.index, wanted.leader_epoch)
+        damaged_offset = None
         while slices := await self._find_extent(
             log, wanted, max(scanner.partition.end_offset, start_offset)
         ):
@@ -202,9 +208,19 @@ class Uploader:
             packer = packers[size >= SMALL_EXTENT_BYTES]
             batches = await packer.reserve(size)
             copy = ExtentCopy(slices, batches, self._reader, self._pauses, check_leader)
+            try:
+                crc = await Work(copy.run)
+            except DamagedBatch:
+                is_late = not wanted.is_whole and self._clock.now_ms() >= ends_ms
+                if is_late and scanner.partition.end_offset > wanted.archived_offset:
+                    break
+                if is_late or damaged_offset == copy.offset:
+                    raise
+                damaged_offset = copy.offset
+                continue  # the next look-up waits for the repair, or ends before the damage
             timestamp_ms = client_timestamp_ms(self._clock)
-            extent = await Work(partial(scanner.add, batches, timestamp_ms, copy.load))
-            extent.location.CopyFrom(packer.add_reserved(size, copy.crc32c))
+            extent = await Work(partial(scanner.add, batches, timestamp_ms, is_checked=True))
+            extent.location.CopyFrom(packer.add_reserved(size, crc))
             is_ahead = extent.end_offset > wanted.archived_offset
             if is_ahead and not wanted.is_whole and self._clock.now_ms() >= ends_ms:
                 break
@@ -222,7 +238,13 @@ class Uploader:
         slices: list[LogSlice] = []
         size = 0
         while size < EXTENT_BYTES_MAX // 2:
-            found = await when_cached(partial(self._find, log, wanted, offset, size))
+            find = partial(self._find, log, wanted, offset, size)
+            try:
+                found = await when_cached(find, REPAIR_WAIT_MS)
+            except NotRepaired:
+                if wanted.is_whole or offset <= max(wanted.archived_offset, log.log_start_offset):
+                    raise
+                break  # the next upload begins here, and reports the damage
             if found is None:
                 break
             slices.append(found)
@@ -268,6 +290,9 @@ def _may_repeat(log: Log, wanted: pb.Range) -> bool:
     """
     if wanted.is_whole:
         return True
+    for damage in log.damage.ranges:
+        if damage.base_offset < wanted.archived_offset and damage.end_offset > wanted.from_offset:
+            return False
     if log.config.compacts or log.clean_offset > wanted.from_offset:
         return wanted.from_offset >= max(log.active_segment.base_offset, log.log_start_offset)
     return wanted.from_offset >= log.log_start_offset

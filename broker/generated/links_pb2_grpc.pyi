@@ -45,6 +45,8 @@ class LinksStub:
     """The messages of gateway.proto, for users of the console and the HTTP API.
     It needs no level: a broker of 0.1.0 refuses the call, and the user gets a 503.
     """
+    Repair: _grpc.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]
+    """The messages of repair.proto, between the replicas of a damaged log. From level 28 on."""
 
 @_typing.type_check_only
 class LinksAsyncStub(LinksStub):
@@ -63,6 +65,8 @@ class LinksAsyncStub(LinksStub):
     """The messages of gateway.proto, for users of the console and the HTTP API.
     It needs no level: a broker of 0.1.0 refuses the call, and the user gets a 503.
     """
+    Repair: _aio.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]  # type: ignore[assignment]
+    """The messages of repair.proto, between the replicas of a damaged log. From level 28 on."""
 
 class LinksServicer(metaclass=_abc_1.ABCMeta):
     """The first two exist from metadata.version 26 on. Their payloads are in shares.proto."""
@@ -108,5 +112,13 @@ class LinksServicer(metaclass=_abc_1.ABCMeta):
         """The messages of gateway.proto, for users of the console and the HTTP API.
         It needs no level: a broker of 0.1.0 refuses the call, and the user gets a 503.
         """
+
+    @_abc_1.abstractmethod
+    def Repair(
+        self,
+        request_iterator: _MaybeAsyncIterator[_links_pb2.Call],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_links_pb2.Reply], _abc.AsyncIterator[_links_pb2.Reply]]:
+        """The messages of repair.proto, between the replicas of a damaged log. From level 28 on."""
 
 def add_LinksServicer_to_server(servicer: LinksServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -59,6 +59,8 @@ class _FrameKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FrameKind.V
     LOG_START: _FrameKind.ValueType  # 5
     DISK_DELAY: _FrameKind.ValueType  # 6
     """From metadata.version 27 on."""
+    COMPACTED: _FrameKind.ValueType  # 7
+    """From metadata.version 28 on."""
     SUBSCRIBED: _FrameKind.ValueType  # 16
     """Leader to follower."""
     DIVERGING: _FrameKind.ValueType  # 17
@@ -69,6 +71,9 @@ class _FrameKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FrameKind.V
     CANCELLED: _FrameKind.ValueType  # 22
     HEARTBEAT: _FrameKind.ValueType  # 23
     OTHER_STREAM: _FrameKind.ValueType  # 24
+    COMPACTION_LIMITS: _FrameKind.ValueType  # 25
+    """From metadata.version 28 on."""
+    DAMAGED: _FrameKind.ValueType  # 26
 
 class FrameKind(_FrameKind, metaclass=_FrameKindEnumTypeWrapper): ...
 
@@ -81,6 +86,8 @@ CANNOT_APPEND: FrameKind.ValueType  # 4
 LOG_START: FrameKind.ValueType  # 5
 DISK_DELAY: FrameKind.ValueType  # 6
 """From metadata.version 27 on."""
+COMPACTED: FrameKind.ValueType  # 7
+"""From metadata.version 28 on."""
 SUBSCRIBED: FrameKind.ValueType  # 16
 """Leader to follower."""
 DIVERGING: FrameKind.ValueType  # 17
@@ -91,6 +98,9 @@ STATE: FrameKind.ValueType  # 21
 CANCELLED: FrameKind.ValueType  # 22
 HEARTBEAT: FrameKind.ValueType  # 23
 OTHER_STREAM: FrameKind.ValueType  # 24
+COMPACTION_LIMITS: FrameKind.ValueType  # 25
+"""From metadata.version 28 on."""
+DAMAGED: FrameKind.ValueType  # 26
 Global___FrameKind: _TypeAlias = FrameKind  # noqa: Y015
 
 @_typing.final

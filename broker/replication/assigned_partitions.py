@@ -15,6 +15,7 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.replication.folder_cleanup import Fate, FolderCleanup, fate_of
 from broker.replication.follower_stream import FollowerStreams
 from broker.replication.interfaces import IsrController, view_of
+from broker.replication.leaving_logs import LeavingLogs
 from broker.replication.missing_logs import MissingLogs
 from broker.replication.partition import Partition
 from broker.replication.partition_machine import PartitionMachine, Role
@@ -108,6 +109,7 @@ class AssignedPartitions:
         self._log_configs: dict[Uuid, LogConfig] = {}
         self._long_lived = LongLived(REPLICAS_PER_FREEZE)
         self._cleanup = FolderCleanup(settings.node_id, metadata, log_manager.unused)
+        self.leaving_logs = LeavingLogs(log_manager, self._cleanup.is_due.set)
         self.missing_logs = MissingLogs(
             settings.node_id, log_manager.unused, self.replica_logs.failed, replicas_changed
         )
@@ -214,6 +216,8 @@ class AssignedPartitions:
             if key in self.replica_logs.unseeded:
                 self.replica_logs.forget(key)
         elif self.missing_logs.may_open(topic, index):
+            if (left := self.leaving_logs.get(key)) is not None:
+                self.leaving_logs.release(left)  # the replica is back, and opens its folder again
             self.replica_logs.queue(key)
 
     def _apply_partition(self, partition: Partition, info: PartitionMetadata) -> None:
@@ -372,6 +376,9 @@ class AssignedPartitions:
             if topic_id not in topics:
                 self.traffic.pop(topic_id, None)
 
+        for log in self.leaving_logs:
+            if log.topic_id not in topics or topics[log.topic_id].name != log.topic:
+                self.leaving_logs.delete(log)
         yield from each([*self.partitions.values()], note, NOTES_PER_STEP)
         yield from each([*self.traffic], forget_traffic, NOTES_PER_STEP)
         self._changed.update(dict.fromkeys(self.missing_logs.missing))
@@ -389,7 +396,14 @@ class AssignedPartitions:
         self._streams.unfollow(key)
         self.replica_logs.forget(key)
         partition.retire(is_moved=key[0] in self._metadata.state.topics)
-        self.drop_log(key)
+        state, log = self._metadata.state, partition.log
+        if not (
+            log is not None
+            and rules_of(state) >= 28
+            and fate_of(state, self._settings.node_id, *key) is Fate.MOVED
+            and self.leaving_logs.keep(log, is_copied=partition.machine.is_adding_replicas)
+        ):
+            self.drop_log(key)
 
     def drop_log(self, key: PartitionKey) -> None:
         """Take a log out of use. It is deleted only if the metadata says so (rule 24)."""

@@ -14,6 +14,7 @@ from broker.replication.tail import Tail, TailBudget
 from ottla.core.errors import ErrorCode
 
 if TYPE_CHECKING:
+    from storage.compaction.deletions import Limits
     from storage.log import Log, LogSlice
 
 _BATCH_START = struct.Struct(">qi")  # base offset, batch length
@@ -47,6 +48,10 @@ class Subscriber(Protocol):
 
     def state_changed(self) -> None:
         """The high watermark or the log start offset moved."""
+        ...
+
+    def send_limits(self, limits: Limits) -> None:
+        """Send the limits of compaction, unless the follower has them already."""
         ...
 
     def cancel(self, code: ErrorCode) -> None:

@@ -8,7 +8,7 @@ from broker.replication.disk_delay import NO_DELAY
 from broker.replication.frames import Subscribe
 from broker.replication.replica import Replica
 from broker.replication.truncation import Diverging, decide_truncation, last_record_epoch
-from ottla.core.errors import ProtocolError
+from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)
 
@@ -108,6 +108,23 @@ class FollowedPartition:
             self.apply_leader_state(high_watermark, log_start_offset)
         return True
 
+    def append_placeholder(self, position: int, end_offset: int, leader_epoch: int) -> None:
+        """The leader's records from `position` on are damaged. They are a damaged range here too.
+
+        OFFSET_OUT_OF_RANGE if `position` is not the log end, KAFKA_STORAGE_ERROR.
+        """
+        partition = self.partition
+        log = partition.usable_log
+        if not log.log_end_offset == position < end_offset:
+            raise ProtocolError(ErrorCode.OFFSET_OUT_OF_RANGE, f"a placeholder at {position}")
+        try:
+            log.append_placeholder(end_offset, leader_epoch)
+        except ProtocolError as error:
+            partition.note_failure(error)
+            raise
+        if partition.flush_due:
+            partition.request_flush()
+
     def apply_leader_state(self, high_watermark: int, log_start_offset: int) -> None:
         """Adopt the leader's high watermark and log start offset, as far as this log is written.
 
@@ -177,6 +194,32 @@ class FollowedPartition:
             log_start_offset,
         )
         try:
+            log.reset_to(log_start_offset)
+        except ProtocolError as error:
+            partition.note_failure(error)
+            raise
+        partition.truncated()
+
+    def replace_outdated(self, log_start_offset: int, *, keeps_copy: bool) -> None:
+        """Begin an empty log, although this one is a committed prefix of the leader's history.
+
+        With `keeps_copy`, the controller learns of it first, and the log is set aside.
+        """
+        partition = self.partition
+        log = partition.usable_log
+        logger.warning(
+            "%s-%d is copied anew: it ends at offset %d, and its leader has removed later "
+            "tombstones or transaction markers",
+            partition.topic,
+            partition.index,
+            log.log_end_offset,
+        )
+        partition.host.compaction.outdated_count += 1
+        if keeps_copy:
+            partition.host.log_diverged(partition)
+            return
+        try:
+            log.note_clean_offset(0)  # first, so that the reset commits it
             log.reset_to(log_start_offset)
         except ProtocolError as error:
             partition.note_failure(error)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
 from broker.replication import frames
+from broker.replication.compaction import LeaderLog, Report, continue_from
 from broker.replication.disk_delay import SLOW_MS
 from broker.replication.followed_partition import Diverged, FollowedPartition
 from broker.replication.frames import Buffer
@@ -18,6 +19,7 @@ from broker.replication.truncation import Diverging
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from storage.compaction.deletions import Limits
 from storage.errors import DiskFull
 
 logger = logging.getLogger(__name__)
@@ -142,9 +144,14 @@ class FollowerSession:
                     self._state(followed, *frames.unpack(frames.STATE_BODY, body))
             elif kind == frames.SUBSCRIBED:
                 self._subscribed(number, body)
+            elif kind == frames.COMPACTION_LIMITS:
+                self._limits(number, Limits(*frames.unpack(frames.LIMITS_BODY, body)))
             elif kind == frames.CANCELLED:
                 if (followed := self._streaming.get(number)) is not None:
                     self._pause(followed, self._settings.retry_ms, tell=False)
+            elif kind == frames.DAMAGED:
+                if (followed := self._streaming.get(number)) is not None:
+                    self._damaged(followed, *frames.unpack(frames.DAMAGED_BODY, body))
             elif kind == frames.OTHER_STREAM:
                 if (followed := self._streaming.get(number)) is not None:
                     self._leave(followed, tell=False)
@@ -186,6 +193,14 @@ class FollowerSession:
         else:
             self._note_progress(followed)
 
+    def _damaged(
+        self, followed: FollowedPartition, position: int, end_offset: int, leader_epoch: int
+    ) -> None:
+        if self._guarded(
+            followed, lambda: followed.append_placeholder(position, end_offset, leader_epoch)
+        ):
+            self._note_progress(followed)
+
     def _is_throttled(self, partition: Replica) -> bool:
         throttled = partition.throttled
         if throttled is NOT_THROTTLED:
@@ -194,13 +209,22 @@ class FollowerSession:
         return throttled.takes(node_id) and node_id not in partition.isr
 
     def _subscribed(self, request: int, body: memoryview) -> None:
+        body, rest = body[: frames.SUBSCRIBED_BODY.size], body[frames.SUBSCRIBED_BODY.size :]
         number, high_watermark, log_start = frames.unpack(frames.SUBSCRIBED_BODY, body)
+        leader_log = LeaderLog(*frames.unpack(frames.LEADER_LOG, rest)) if rest else LeaderLog()
         followed = self._requests.pop(request, None)
         if followed is None:
             self._tell(frames.frame(frames.UNSUBSCRIBE, number))
             return
         followed.request = None
         followed.subscription = number
+        try:
+            if not continue_from(followed.partition.usable_log, leader_log.removed):
+                self._outdated(followed, leader_log, log_start)
+                return
+        except ProtocolError as error:
+            self._failed(followed, error)
+            return
         followed.retry_ms = self._settings.retry_ms
         followed.rounds = 0
         followed.acknowledged = None
@@ -213,6 +237,29 @@ class FollowerSession:
             followed.partition.request_flush()
         else:
             self._note_progress(followed)
+
+    def _outdated(self, followed: FollowedPartition, leader_log: LeaderLog, log_start: int) -> None:
+        """The log may lack a tombstone or a marker that the leader has removed (compaction.py)."""
+        self._leave(followed, tell=True)
+        if leader_log.has_damage:
+            self._pause(followed, RETRY_MS_MAX, tell=False)
+        elif _is_writing(followed.partition):
+            self._unwritten[followed] = None
+        elif leader_log.is_follower_eligible or followed.partition.is_unmatched:
+            self._pause(followed, STORAGE_RETRY_MS, tell=False)
+            followed.replace_outdated(log_start, keeps_copy=True)
+        else:
+            followed.replace_outdated(log_start, keeps_copy=False)
+            self._ask(followed)
+
+    def _limits(self, number: int, limits: Limits) -> None:
+        def send(report: Report) -> None:
+            if number in self._streaming:
+                body = frames.COMPACTED_BODY.pack(*report)
+                self._tell(frames.frame(frames.COMPACTED, number, body))
+
+        if (followed := self._streaming.get(number)) is not None:
+            followed.partition.compaction.on_limits(limits, send)
 
     def _state(self, followed: FollowedPartition, high_watermark: int, log_start: int) -> None:
         try:

@@ -8,6 +8,7 @@ from functools import partial
 
 from broker.replication import frames
 from broker.replication.cold_reads import SliceReader
+from broker.replication.compaction import Report
 from broker.replication.disk_delay import DiskDelay
 from broker.replication.feed import next_offset_of
 from broker.replication.frames import Buffer, Subscribe
@@ -19,6 +20,8 @@ from broker.replication.truncation import Diverging, Matched, ResetTo
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from storage.compaction.deletions import Limits
+from storage.damage import NotRepaired
 from storage.lookups import LOADS_MAX
 from storage.slices import LogSlice
 from storage.vfs import NotCached, from_cache
@@ -81,6 +84,8 @@ class LeaderSession:
         self._control = bytearray()
         self._untold: dict[Subscription, None] = {}
         """Subscriptions whose high watermark or log start offset moved since the last frame."""
+        self._at_damage: dict[Subscription, None] = {}
+        """Subscriptions that wait for a repair of the leader's log. Each tick retries them."""
         self._queue = SendQueue(
             clock, wake, credit_bytes=credit_bytes, catch_up=catch_up, throttle=throttle
         )
@@ -109,6 +114,8 @@ class LeaderSession:
                 (log_start,) = frames.unpack(frames.OFFSET_BODY, body)
                 if (subscription := self._subscriptions.get(number)) is not None:
                     subscription.log_start_saved(log_start)
+            elif kind == frames.COMPACTED:
+                self._compacted(number, Report(*frames.unpack(frames.COMPACTED_BODY, body)))
             elif kind == frames.DISK_DELAY:
                 delay = DiskDelay(*frames.unpack(frames.DELAY_BODY, body))
                 if (subscription := self._subscriptions.get(number)) is not None:
@@ -151,6 +158,9 @@ class LeaderSession:
         body = frames.SUBSCRIBED_BODY.pack(
             number, partition.high_watermark, partition.log_start_offset
         )
+        log = partition.usable_log
+        if described := partition.compaction.describe(log, self.follower_id, ask.log_end_offset):
+            body += frames.LEADER_LOG.pack(*described)
         self._tell(frames.frame(frames.SUBSCRIBED, request, body))
         if partition.machine.is_out_as_full(self.follower_id):
             # It needs only the two offsets, to free space. Nobody may wait for its position.
@@ -182,6 +192,10 @@ class LeaderSession:
         ):
             self._queue.add_or_gather(subscription)
 
+    def _compacted(self, number: int, report: Report) -> None:
+        if (subscription := self._subscriptions.get(number)) is not None:
+            subscription.partition.compaction.on_report(self.follower_id, report)
+
     def _cannot_append(self, number: int, code: int) -> None:
         subscription = self._subscriptions.get(number)
         if subscription is None:
@@ -206,6 +220,10 @@ class LeaderSession:
     def mark_state(self, subscription: Subscription) -> None:
         """The high watermark or log start offset moved: send it with the next data or heartbeat."""
         self._untold[subscription] = None
+
+    def send_limits(self, subscription: Subscription, limits: Limits) -> None:
+        body = frames.LIMITS_BODY.pack(*limits)
+        self._tell(frames.frame(frames.COMPACTION_LIMITS, subscription.number, body))
 
     def cancel(self, subscription: Subscription, code: ErrorCode) -> None:
         """End a subscription that the partition no longer serves, and tell the follower."""
@@ -277,6 +295,9 @@ class LeaderSession:
             return 0  # an acknowledgement queues it again
         try:
             found = self._find_data(subscription, min(available, share))
+        except NotRepaired as error:
+            self._met_damage(parts, subscription, error)
+            return 0
         except ProtocolError as error:
             self._give_up(subscription, error.code)
             return 0
@@ -306,6 +327,17 @@ class LeaderSession:
         elif not is_all or self.catch_up:
             self._queue.add(subscription)
         return size
+
+    def _met_damage(
+        self, parts: list[Buffer], subscription: Subscription, error: NotRepaired
+    ) -> None:
+        position = subscription.position
+        if (placeholder := subscription.skip_damage(error)) is None:
+            self._at_damage[subscription] = None
+        else:
+            body = frames.DAMAGED_BODY.pack(position, *placeholder)
+            parts.append(frames.frame(frames.DAMAGED, subscription.number, body))
+            self._queue.add(subscription)
 
     def _go_on_throttled(self, subscription: Subscription) -> None:
         """Move a throttled follower that has caught up now: its next turn can be far off."""
@@ -377,6 +409,8 @@ class LeaderSession:
             else:
                 try:
                     subscription.fail_reading(read)
+                except NotRepaired:
+                    self._at_damage[subscription] = None
                 except ProtocolError as error:
                     self._give_up(subscription, error.code)
             self._queue.wake_if_waiting()
@@ -387,6 +421,8 @@ class LeaderSession:
 
     def on_tick(self, now_ms: int) -> None:
         """Send changed states, or a heartbeat if the stream was idle."""
+        while self._at_damage:
+            self._queue.add(self._at_damage.popitem()[0])
         for subscription in self._untold:
             partition = subscription.partition
             body = frames.STATE_BODY.pack(partition.high_watermark, partition.log_start_offset)

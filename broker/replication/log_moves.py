@@ -11,7 +11,8 @@ from broker.replication.replica_logs import PartitionKey
 from broker.replication.throttle import Throttle
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.errors import DISK_FULL, is_shortage
+from storage.damage import NotRepaired
+from storage.errors import DISK_FULL, DamagedBatch, is_shortage
 from storage.lookups import when_cached
 
 if TYPE_CHECKING:
@@ -45,7 +46,8 @@ class LogMoves:
     anew when the log is truncated meanwhile, or loses by retention what the copy has not got yet.
 
     A request is kept until it is done or the process ends; a copy that a crash or a stop
-    interrupted is begun anew. When a disk is full it is tried again.
+    interrupted is begun anew. When a disk is full it is tried again. A log with a damaged range
+    moves once that is repaired or given up.
 
     `find` gives a partition of this broker by its key."""
 
@@ -122,11 +124,15 @@ class LogMoves:
         if partition is None or directory.offline:
             self._wanted.pop(key, None)
             return
+        if partition.log is not None and partition.log.damage.ranges:
+            return
         name = f"{partition.topic}-{partition.index}"
         try:
             await self._move(key, partition, partition.usable_log, directory)
         except _GivenUp:
             logger.info("%s: the copy in %s is given up", name, directory.path)
+        except (DamagedBatch, NotRepaired) as error:
+            logger.warning("%s moves to %s after a repair: %s", name, directory.path, error)
         except OSError as error:
             if error.errno not in DISK_FULL and not is_shortage(error):
                 directory.fail(error)
@@ -149,7 +155,7 @@ class LogMoves:
     ) -> None:
         if log.directory is directory:
             return
-        truncations = log.truncations
+        truncations, removed = log.truncations, log.deletions.removed
 
         def check() -> None:
             """After every wait: whether the copy is still one, and still wanted."""
@@ -158,6 +164,7 @@ class LogMoves:
                 or self._find(key) is not partition
                 or partition.log is not log
                 or log.truncations != truncations
+                or log.deletions.removed != removed
                 or not log.usable
                 or not copy.usable
                 or copy.log_end_offset < log.log_start_offset
@@ -168,6 +175,7 @@ class LogMoves:
         self._logs.moving.add(copy)
         if log.log_start_offset:
             copy.reset_to(log.log_start_offset)
+        copy.deletions.inherit(removed)
         check()
         logger.info("%s-%d is moved to %s", partition.topic, partition.index, directory.path)
         is_noted = False
@@ -196,7 +204,7 @@ class LogMoves:
             check()
             return log.read(copy.log_end_offset, CHUNK_BYTES, end_offset=log.log_end_offset)
 
-        unsynced = 0
+        unsynced, damaged_offset = 0, None
         while copy.log_end_offset < log.log_end_offset:
             found = await when_cached(find)
             if found is None:
@@ -204,7 +212,10 @@ class LogMoves:
             try:
                 data = await asyncio.to_thread(found.read)
             except OSError as error:
-                log.fail_reading(error)
+                if not isinstance(error, DamagedBatch) or damaged_offset == found.base_offset:
+                    log.fail_reading(error)
+                damaged_offset = found.base_offset
+                continue  # the next look-up waits for the repair
             check()
             copy.append_as_follower(memoryview(data))
             await asyncio.to_thread(copy.write_queued)
@@ -226,6 +237,8 @@ class LogMoves:
         """
         if any(one.directory.writer.stalled_ms > SWAP_STALLED_MS_MAX for one in (log, copy)):
             return None
+        if log.damage.replay_offset is not None:  # the copy would take over wrong producers
+            raise _GivenUp
         log.write_queued()
         partition.written()
         copied = 0
@@ -244,8 +257,7 @@ class LogMoves:
             log.directory.fail(error)
             raise _GivenUp from None
         copy.take_place_of(log)
-        partition.log = copy
-        copy.on_written = partition.written
+        partition.use_log(copy)
         if partition.flush_due:
             partition.request_flush()
         return retired

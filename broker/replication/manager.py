@@ -15,6 +15,7 @@ from broker.common.internal.server import GrpcServer
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import ReplicaState
 from broker.replication.assigned_partitions import AssignedPartitions
+from broker.replication.compaction import CompactionContext
 from broker.replication.disk_delay import DiskDelay
 from broker.replication.disk_watch import DiskWatch
 from broker.replication.follower_stream import FollowerStream, FollowerStreams
@@ -41,16 +42,20 @@ from broker.replication.throttle import Throttle
 from broker.replication.traffic import TopicTraffic
 from broker.replication.transport import Dial, call_dial
 from broker.replication.without_archive import NoRemoteTier
+from controller.rules import rules_of
 from controller.state import TopicMetadata
 from controller.tasks import start_in
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.problems import Problem
+from storage.compaction.deletions import KEEP_ALL, Limits
 from storage.config import LogConfig
+from storage.names import DAMAGED_ENDING
 from storage.time_slicing import for_each
 
 if TYPE_CHECKING:
+    from storage.log import Log
     from storage.manager import LogManager
 
 logger = logging.getLogger(__name__)
@@ -130,6 +135,7 @@ class ReplicaManager:
     ) -> None:
         self.clock = clock
         self.tail_budget = TailBudget(settings.tail_bytes)
+        self.compaction = CompactionContext(metadata, clock, settings.compaction_wait_ms_max)
         self._logs = log_manager
         self._no_tier: NoRemoteTier | None = NoRemoteTier(metadata)
         self.remote_tier: RemoteTier = self._no_tier
@@ -158,6 +164,9 @@ class ReplicaManager:
             replicas_changed,
             self._note_all_failed,
         )
+        self.leaving_logs = self._assigned.leaving_logs
+        self.on_damage: Callable[[Replica], object] = lambda _: None
+        """The repair's listener: see `PartitionHost.damage_changed`."""
         self._listeners: list[Callable[[LeadershipChange], None]] = []
         self._group_commit = GroupCommit(
             log_manager.directories, Replica.written, log_manager.housekeeping.counts, clock
@@ -234,6 +243,17 @@ class ReplicaManager:
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
         raise self._absent(known, index)
 
+    def compaction_limits(self, log: Log) -> Limits:
+        """What the other replicas allow the compaction of `log`, and what they need of it."""
+        key = (log.topic_id, log.partition)
+        partition = self._partitions.get(key)
+        if partition is None or partition.log is not log:
+            return KEEP_ALL
+        limits = partition.compaction.exchange(log)
+        if key in self._logs.moving.copies:  # a removal would make the move begin again
+            return limits._replace(agreed_offset=0, overdue_offset=0)
+        return limits
+
     def replica_states(self) -> Mapping[PartitionKey, ReplicaState]:
         """The replicas of this broker that cannot serve, and why."""
         return self._health.states()
@@ -243,6 +263,7 @@ class ReplicaManager:
         yield from disk_problems(self._logs, self._replica_logs.without_descriptors)
         yield from self._disks.problems()
         yield from self._peers.problems()
+        yield from self.compaction.problems((one.topic, one.compaction) for one in self.partitions)
         yield from self._no_tier.problems() if self._no_tier else ()
         yield from self._replica_logs.problems()
         yield from self._assigned.missing_logs.problems()
@@ -258,6 +279,19 @@ class ReplicaManager:
         """Keep what is not archived, and serve tiered records. Call this before `run`."""
         self.remote_tier, self._no_tier = tier, None
         self._logs.set_holds(tier.hold)
+
+    def maybe_replace_log(self, partition: Replica) -> None:
+        """Copy a log with damage anew, if another replica is in sync and can lead.
+
+        If that replica fails before the controller has elected it, this one keeps its log.
+        """
+        state, key = self._metadata.state, (partition.topic_id, partition.index)
+        info = state.partition(*key)
+        if info is None or info.leader_id is None or self._partitions.get(key) is not partition:
+            return
+        others = (state.brokers.get(one) for one in info.isr if one != self._settings.node_id)
+        if any(one and not (one.fenced or one.in_controlled_shutdown) for one in others):
+            self._health.log_diverged(partition, DAMAGED_ENDING)
 
     def set_throttled_rates(self, *, rate_out: int, rate_in: int) -> None:
         """Bytes a second that throttled replicas are sent, and take, from now on (KIP-73)."""
@@ -378,6 +412,13 @@ class ReplicaManager:
     def log_failed(self, partition: Replica) -> None:
         self._health.log_failed(partition)
 
+    def damage_changed(self, partition: Replica) -> None:
+        self.on_damage(partition)
+
+    @property
+    def sends_placeholders(self) -> bool:
+        return rules_of(self._metadata.state) >= 28
+
     def log_diverged(self, partition: Replica) -> None:
         self._health.log_diverged(partition)
 
@@ -411,6 +452,7 @@ class ReplicaManager:
                 reopen_at_ms = self.clock.now_ms() + REOPEN_MS
                 self._replica_logs.try_full_again()
             await for_each((partition for partition in due if partition.is_leader), Partition.tick)
+            await for_each(due, lambda partition: partition.compaction.exchange(partition.log))
 
     def _spawn(self, work: Coroutine[object, object, None]) -> None:
         start_in(self._group, work)

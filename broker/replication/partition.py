@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 from broker.replication.interfaces import Admission, Appended
 from broker.replication.replica import Replica
@@ -127,6 +127,8 @@ class Partition(Replica):
                 self.request_flush()
             if not log.directory.writer.is_running:
                 self.written()
+        else:
+            self.check_duplicate(batch, result.base_offset)
         return Appended(
             result.base_offset,
             result.last_offset,
@@ -243,6 +245,20 @@ class Partition(Replica):
             raise
         except ProtocolError as error:
             self.note_failure(error)
+            raise
+
+    def fail_reading(self, found: LogSlice, error: OSError) -> NoReturn:
+        """Reading a result of `read` has failed. Raises the errors of `read`."""
+        log = self.usable_log
+        if found.origin is not log.damage:  # the replica has moved to another disk
+            raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
+        try:
+            log.fail_reading(error)
+        except NotDownloaded as missing:
+            missing.waiters[self._wake_fetchers] = None
+            raise
+        except ProtocolError as failure:
+            self.note_failure(failure)
             raise
 
     def aborted_transactions(self, offset: int, end_offset: int) -> list[AbortedTransaction]:

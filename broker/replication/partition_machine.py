@@ -143,6 +143,10 @@ class PartitionMachine:
         return in_sync >= self.min_insync_replicas or in_sync >= len(self.replicas) - self._adding
 
     @property
+    def is_adding_replicas(self) -> bool:
+        return self._adding > 0
+
+    @property
     def low_watermark_offset(self) -> int:
         """No live replica has records below it; -1: one has not told yet."""
         return self.low_watermark.offset(self.followers, self._brokers)
@@ -274,6 +278,13 @@ class PartitionMachine:
         for follower in self.followers.values():
             follower.forget_position()
         waiters = (*self._waiters.take_above(end), *self._write_waiters.take_above(end))
+        return [WaitersFailed(waiters, ErrorCode.KAFKA_STORAGE_ERROR)] if waiters else ()
+
+    def on_placeholder_sent(self, base_offset: int, end_offset: int) -> Sequence[Effect]:
+        """A follower will acknowledge these damaged offsets without having their records."""
+        if end_offset <= self.high_watermark:
+            return ()
+        waiters = self._waiters.take_above(base_offset)
         return [WaitersFailed(waiters, ErrorCode.KAFKA_STORAGE_ERROR)] if waiters else ()
 
     def on_leader_state(self, high_watermark: int, log_end_offset: int) -> Sequence[Effect]:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Protocol
 
 from broker.replication.commit_futures import CommitFutures, Waiter
+from broker.replication.compaction import CompactionContext, ReplicaCompaction
 from broker.replication.disk_delay import DiskDelay
 from broker.replication.feed import ReplicaFeed
 from broker.replication.interfaces import Admission, FetchWaiter, LeadershipChange, RemoteTier
@@ -28,6 +30,7 @@ from broker.replication.traffic import TopicTraffic
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.record.batch import patch_offset_and_epoch
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -45,6 +48,8 @@ class PartitionHost(Protocol):
     def tail_budget(self) -> TailBudget: ...
     @property
     def remote_tier(self) -> RemoteTier: ...
+    @property
+    def compaction(self) -> CompactionContext: ...
     def propose(self, partition: Replica, change: IsrChange) -> None: ...
     def leadership_changed(self, change: LeadershipChange) -> None: ...
     def high_watermark_moved(self, partition: Replica) -> None: ...
@@ -61,6 +66,15 @@ class PartitionHost(Protocol):
     def save_log_start(self, partition: Replica) -> None: ...
     def log_failed(self, partition: Replica) -> None:
         """Its log gave KAFKA_STORAGE_ERROR: its disk is full, or it or its directory failed."""
+        ...
+
+    def damage_changed(self, partition: Replica) -> None:
+        """The damaged ranges of its log have changed, or it has a `resent_batch`."""
+        ...
+
+    @property
+    def sends_placeholders(self) -> bool:
+        """Whether all followers understand the frame DAMAGED."""
         ...
 
     def log_diverged(self, partition: Replica) -> None:
@@ -86,6 +100,7 @@ class Replica:
         "_dropped_in_epoch",
         "_ended_by",
         "_fetch_waiters",
+        "compaction",
         "feed",
         "host",
         "index",
@@ -96,6 +111,7 @@ class Replica:
         "missed_end",
         "missed_markers",
         "probation",
+        "resent_batch",
         "throttled",
         "topic",
         "topic_id",
@@ -133,9 +149,12 @@ class Replica:
         self.is_unmatched = False
         """Whether records above the high watermark may be committed in a history that the leader
         does not have (SAFETY.md, rule 22)."""
+        self.resent_batch: bytes | None = None
+        """A damaged batch that its producer has sent again, until the repair has seen it."""
         self.throttled = NOT_THROTTLED
         """By the configs of the topic."""
         self.feed = ReplicaFeed(host.tail_budget)
+        self.compaction = ReplicaCompaction(machine, self.feed, host.compaction)
         self.host = host
         self._commits = CommitFutures(machine)
         self._fetch_waiters: dict[FetchWaiter, None] = {}
@@ -148,7 +167,15 @@ class Replica:
             machine.on_offline()
         else:
             machine.on_log_start_saved(log.log_start_offset)  # read from the disk
-            log.on_written = self.written
+            self.use_log(log)
+
+    def use_log(self, log: Log) -> None:
+        """Adopt the first log, or its copy in another directory."""
+        self.log = log
+        log.on_written = self.written
+        log.damage.on_change = self._damage_changed
+        if log.damage.ranges:
+            self._damage_changed()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.topic}-{self.index} {self.machine.role.value}>"
@@ -391,6 +418,24 @@ class Replica:
             # not committed.
             self.host.high_watermark_moved(self)
 
+    # ---- damage
+
+    def _damage_changed(self) -> None:
+        self.host.damage_changed(self)
+
+    def check_duplicate(self, batch: memoryview, base_offset: int) -> None:
+        """KAFKA_STORAGE_ERROR if the original of a producer's retry is damaged.
+
+        No replica may have it intact, so it must not be acknowledged. The retry can repair it.
+        """
+        log = self.usable_log
+        if log.damage.at(base_offset) is not None:
+            copy, leader_epoch = bytearray(batch), log.epochs.epoch_at(base_offset) or 0
+            patch_offset_and_epoch(copy, 0, base_offset=base_offset, leader_epoch=leader_epoch)
+            self.resent_batch = bytes(copy)
+            self._damage_changed()
+            raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the stored batch is being repaired")
+
     # ---- failures and effects
 
     def note_failure(self, error: ProtocolError) -> None:
@@ -450,6 +495,10 @@ class Replica:
     def _become_leader(self, effect: BecameLeader) -> None:
         self.feed.cancel_all(ErrorCode.FENCED_LEADER_EPOCH)
         self.usable_log.begin_epoch(effect.leader_epoch, effect.start_offset)
+        self.compaction.on_new_epoch()
+        with contextlib.suppress(ProtocolError):  # the next append finds the log offline
+            # An unclean election can choose an unfinished copy.
+            self.usable_log.deletions.note_complete_from(effect.start_offset)
         if self.durable and self.counted_end < self.log_end_offset:
             self.request_flush()  # records from its time as a follower, or of an earlier process
         if any(self.host.disk_delay(self)):
@@ -458,6 +507,7 @@ class Replica:
         self._wake_fetchers()
 
     def _become_follower(self) -> None:
+        self.compaction.on_new_epoch()
         self.feed.cancel_all(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if self.log is not None:
             self.log.forget_empty_epoch()

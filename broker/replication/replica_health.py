@@ -14,6 +14,7 @@ from broker.replication.partition_machine import Role
 from broker.replication.replica import Replica
 from broker.replication.replica_logs import PartitionKey, ReplicaLogs
 from ottla.core.problems import Problem, ProblemKind
+from storage.names import DIVERGED_ENDING
 
 if TYPE_CHECKING:
     from broker.replication.replica_logs import PartitionKey
@@ -79,12 +80,12 @@ class ReplicaHealth:
             self._changed.set()
         self._look_at_directories()
 
-    def log_diverged(self, partition: Replica) -> None:
-        """See `PartitionHost`."""
+    def log_diverged(self, partition: Replica, ending: str = DIVERGED_ENDING) -> None:
+        """See `PartitionHost`. `ending` is that of the folder that is set aside."""
         key = (partition.topic_id, partition.index)
         partition.go_offline()
         self._streams.unfollow(key)
-        self._replica_logs.note_diverged(key)
+        self._replica_logs.note_diverged(key, ending)
         self._changed.set()
 
     def look(self, partitions: Iterable[Replica] | None = None) -> None:

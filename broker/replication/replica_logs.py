@@ -109,8 +109,9 @@ class ReplicaLogs:
         self._queued = asyncio.Event()
         self._anew: set[PartitionKey] = set()
         self._hopeless: set[PartitionKey] = set()
-        self._diverged: dict[PartitionKey, str] = {}
-        """Logs that can serve, but are replaced if another broker leads; their folders' ending."""
+        self._diverged: dict[PartitionKey, str | None] = {}
+        """Logs that can serve, but are replaced if another broker leads; their folders' ending.
+        With None, the replica only leaves the ISR and keeps its log."""
         self._given_up: set[PartitionKey] = set()
         """Damaged replicas that lead because an operator has accepted the loss."""
 
@@ -146,7 +147,7 @@ class ReplicaLogs:
             self._without_seed.add(key)
         self.queue(key)
 
-    def note_diverged(self, key: PartitionKey, ending: str = DIVERGED_ENDING) -> None:
+    def note_diverged(self, key: PartitionKey, ending: str | None = DIVERGED_ENDING) -> None:
         """The log is to be set aside, and the replica made again (SAFETY.md, rule 22)."""
         self.failed[key] = ReplicaState.DAMAGED
         self._diverged[key] = ending
@@ -216,6 +217,12 @@ class ReplicaLogs:
             if len(topic.partitions[index].replicas) > 1:
                 # As a leader, it would make the other replicas delete these records too.
                 self.note_diverged(key, DAMAGED_ENDING)
+                return None
+        if outcome.lost_its_end:
+            outcome.lost_its_end = False
+            if len(topic.partitions[index].replicas) > 1:
+                # It may lack acknowledged records, so it must catch up before it may lead.
+                self.note_diverged(key, None)
                 return None
         return outcome
 
@@ -333,7 +340,8 @@ class ReplicaLogs:
             self._given_up.discard(key)
         elif self._node_id not in partition.offline_replicas or leader_id is None:
             return has_diverged
-        ending = self._diverged.get(key, DAMAGED_ENDING)
+        if (ending := self._diverged.get(key, DAMAGED_ENDING)) is None:
+            return True
         try:
             path = await asyncio.to_thread(
                 self._logs.put_aside, topic.name, key[1], topic.topic_id, ending

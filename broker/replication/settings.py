@@ -27,6 +27,13 @@ class ReplicationSettings:
         "A follower that lags for this time leaves the in-sync replicas.",
         minimum=1,
     )
+    compaction_wait_ms_max: int = setting(
+        "ottla.compaction.replica.wait.max.ms",
+        7 * 86_400_000,
+        "How long compaction keeps expired tombstones and transaction markers for an absent "
+        "replica. A replica that returns later is copied anew.",
+        minimum=0,
+    )
     lease_ms: int = value_of("broker.session.timeout.ms", 3_000)
     topic_defaults: Mapping[str, str] = topic_defaults_of_node()
     """The broker's defaults of topic configs, by the topic configs' names."""

@@ -6,14 +6,15 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NoReturn, Protocol
 
+from broker.replication.compaction import Report, is_outdated
 from broker.replication.disk_delay import SLOW_MS, DiskDelay
 from broker.replication.frames import Buffer, Subscribe
 from broker.replication.replica import Replica
 from broker.replication.throttle import NOT_THROTTLED
 from broker.replication.truncation import Verdict, decide_verdict
-from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from storage.errors import DamagedBatch, LogDamaged
-from storage.slices import VerifiedSlice
+from ottla.core.errors import ErrorCode, ProtocolError
+from storage.compaction.deletions import Limits, Removed
+from storage.damage import NotRepaired
 
 if TYPE_CHECKING:
     from storage.log import LogSlice
@@ -38,6 +39,7 @@ class SubscriptionStream(Protocol):
     def flush(self) -> Callable[[], None]: ...
     def appended(self, subscription: Subscription, size: int) -> None: ...
     def mark_state(self, subscription: Subscription) -> None: ...
+    def send_limits(self, subscription: Subscription, limits: Limits) -> None: ...
     def cancel(self, subscription: Subscription, code: ErrorCode) -> None: ...
     def drop(self, subscription: Subscription) -> None: ...
 
@@ -63,6 +65,7 @@ class Subscription:
         "in_flight",
         "in_flight_bytes",
         "large",
+        "limits",
         "loads",
         "number",
         "partition",
@@ -70,6 +73,7 @@ class Subscription:
         "queued",
         "read",
         "reading",
+        "removed",
         "session",
         "slow",
         "throttled",
@@ -108,6 +112,10 @@ class Subscription:
         """A thread reads for it."""
         self.read: bytes | None = None
         """What a thread has read, from `position` on."""
+        self.limits: Limits | None = None
+        """The limits of compaction that the follower was sent last."""
+        self.removed = Removed()
+        """The deletions that the leader lacked when the subscription began."""
         self.active = True
 
     # ---- from its request to its end
@@ -147,6 +155,8 @@ class Subscription:
         """Serve the follower from `position` on; the prefix is proven."""
         partition = self.partition
         partition.feed.add(self)
+        self.removed = partition.usable_log.deletions.removed
+        partition.compaction.on_report(self.follower_id, Report())  # it may have another log now
         # In durable mode only the first acknowledgement proves what is synced. A position on the
         # catch-up stream never counts: acks=all would wait for the follower as soon as it reached
         # the log end that it saw when it asked. A follower with a slow disk asks before it has
@@ -214,6 +224,11 @@ class Subscription:
     def state_changed(self) -> None:
         self.session.mark_state(self)
 
+    def send_limits(self, limits: Limits) -> None:
+        if limits != self.limits:
+            self.limits = limits
+            self.session.send_limits(self, limits)
+
     def cancel(self, code: ErrorCode) -> None:
         self.session.cancel(self, code)
 
@@ -235,26 +250,36 @@ class Subscription:
         Batches that are no longer in memory are returned as their place in the files of the log.
         Reading them verifies them, so that damage on this disk never reaches a follower.
 
-        OFFSET_OUT_OF_RANGE if retention has deleted `position`.
+        OFFSET_OUT_OF_RANGE if retention has deleted `position`. NotRepaired.
         """
         partition = self.partition
         try:
             log = partition.usable_log
-            found = partition.feed.find(log, self.position, bytes_max)
+            if is_outdated(self.position, self.removed, log.deletions.removed):
+                raise ProtocolError(ErrorCode.OFFSET_OUT_OF_RANGE, "compaction has overtaken it")
+            return partition.feed.find(log, self.position, bytes_max)
         except ProtocolError as error:
             partition.note_failure(error)
             raise
-        if found is None or isinstance(found, tuple):
-            return found
-        return VerifiedSlice(found, log.epochs.entries)
+
+    def skip_damage(self, error: NotRepaired) -> tuple[int, int] | None:
+        """Move past damage that takes long to repair. Return the end offset and the leader epoch
+        of the follower's placeholder, or None if the follower has to wait."""
+        partition, position = self.partition, self.position
+        log = partition.usable_log
+        damage = log.damage.at(position)
+        if damage is None or error.wait_ms or not partition.host.sends_placeholders:
+            return None
+        later_epochs = (start for _, start in log.epochs.entries if start > position)
+        self.position = min([damage.end_offset, *later_epochs])
+        partition.run(partition.machine.on_placeholder_sent(position, self.position))
+        leader_epoch = log.epochs.epoch_at(position)
+        return self.position, -1 if leader_epoch is None else leader_epoch
 
     def fail_reading(self, error: OSError) -> NoReturn:
         """A slice that `find` returned cannot be read."""
         partition = self.partition
         try:
-            if isinstance(error, DamagedBatch):
-                partition.usable_log.fail_damaged(DecodeError(str(error)))
-                raise LogDamaged(str(error))
             partition.usable_log.fail_reading(error)
         except ProtocolError as failure:
             partition.note_failure(failure)
@@ -322,5 +347,8 @@ class Subscription:
         """OFFSET_OUT_OF_RANGE."""
         log = self.partition.usable_log
         if found is None or isinstance(found, tuple):
-            found = log.read(self.position, 1, end_offset=log.log_end_offset, at_least_one=True)
+            try:
+                found = log.read(self.position, 1, end_offset=log.log_end_offset)
+            except NotRepaired:
+                return self.catch_up  # the follower stays on its stream
         return found is not None and log.holds_more_than(found, bytes_max)

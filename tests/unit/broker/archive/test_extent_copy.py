@@ -2,7 +2,6 @@
 
 import contextlib
 import random
-from functools import partial
 
 import pytest
 from crc32c import crc32c
@@ -11,10 +10,11 @@ from broker.archive import extent_copy
 from broker.archive.extent_copy import ExtentCopy, Pauses
 from broker.replication.cold_reads import ColdReads
 from ottla.core.clock import ManualClock
-from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import patch_offset_and_epoch
 from ottla.record.build import build_batch
 from storage.archive.packing import Scanner
+from storage.errors import DamagedBatch
 from storage.slices import LogSlice
 from storage.time_slicing import Work
 from storage.vfs import OpenMode, OsVfs
@@ -48,8 +48,8 @@ class Segments(ColdReads):
         self.cache.cached = {(one.fileno(), n) for one in self.slices for n in range(cached_bytes)}
         target = memoryview(bytearray(len(self.data)))
         copy = ExtentCopy(self.slices, target, self, Pauses(ManualClock(), 0), check_leader)
-        extent = await Work(partial(Scanner(0).add, target, 0, copy.load))
-        return bytes(target), copy.crc32c, extent.end_offset
+        crc = await Work(copy.run)
+        return bytes(target), crc, Scanner(0).add(target, 0).end_offset
 
 
 @pytest.fixture(params=[1, 37, 10_000])
@@ -72,7 +72,7 @@ async def test_only_bytes_outside_the_page_cache_need_a_thread(segments, cached_
 async def test_a_damaged_last_byte_is_found(segments):
     last = segments.slices[-1]
     last.file.pwrite(b"\x01", last.position + last.size - 1)
-    with pytest.raises(DecodeError, match="offset 9 has a wrong CRC"):
+    with pytest.raises(DamagedBatch, match="offset 9 has a wrong CRC"):
         await segments.copy(5_000)
 
 

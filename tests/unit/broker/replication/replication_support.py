@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from broker.common.internal.stream import StreamClosed
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.cold_reads import Done, SliceReader
+from broker.replication.compaction import CompactionContext
 from broker.replication.disk_delay import DiskDelay
 from broker.replication.interfaces import LeadershipChange
 from broker.replication.isr import IsrChange
@@ -75,11 +76,13 @@ class Host:
         self.logs = make_logs(node_id, self.vfs, self.clock, paths=paths)
         self.tail_budget = TailBudget(1 << 20)
         self.remote_tier = NoRemoteTier(MetadataCache())
+        self.compaction = CompactionContext(MetadataCache(), self.clock, 60_000)
         self.proposals: list[IsrChange] = []
         self.leaderships: list[LeadershipChange] = []
         self.flushes: list[Partition] = []
         self.log_starts: list[Partition] = []
         self.failed: list[Partition] = []
+        self.sends_placeholders = True
         self.noted: list[int] = []
         self.delay = DiskDelay()
         self.watched: list[Partition] = []
@@ -111,6 +114,9 @@ class Host:
 
     def log_failed(self, partition: Partition) -> None:
         self.failed.append(partition)
+
+    def damage_changed(self, partition: Partition) -> None:
+        pass
 
     def log_diverged(self, partition: Partition) -> None:
         partition.go_offline()

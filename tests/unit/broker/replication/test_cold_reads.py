@@ -43,7 +43,7 @@ def test_reads_in_a_thread_and_answers_on_the_loop(
 
     async def story() -> None:
         reads = ColdReads()
-        found = LogSlice(file, 2, 5, 0, 1)
+        found = LogSlice(file, 2, 5, 0, 0)
         assert reads.is_cached(found)  # just written
         assert await read(reads, found) == b"23456"
         reads.close()

@@ -13,13 +13,16 @@ from broker.replication.log_moves import LogMoves
 from broker.replication.throttle import UNLIMITED, Throttle
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
+from storage import damage
 from storage.checkpoints import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.log import Log
 from storage.manager import LogManager
+from tests.support.broker.damaged_replica import DamagedBatchOf
+from tests.support.in_loop import in_loop
 from tests.support.storage.disk import SMALL, TOPIC_ID, append, batch, read_all, replicated
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
-from tests.support.waiting import attempts
+from tests.support.waiting import async_wait_until, attempts
 
 KEY = (TOPIC_ID, 0)
 ONE, TWO = "/one", "/two"
@@ -32,6 +35,9 @@ def _short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 class FakePartition:
     topic, index, topic_id = "t", 0, TOPIC_ID
+
+    def use_log(self, log: Log) -> None:
+        self.log = log
 
     def written(self) -> None:
         pass
@@ -447,3 +453,24 @@ def test_without_its_log_only_a_complete_copy_counts(is_complete: bool) -> None:
     broker.start(TWO)
     log = broker.open()
     assert log.log_end_offset == (piece.end_offset if is_complete else 0)
+
+
+@pytest.mark.parametrize("field", ["records", "leader_epoch"])
+@pytest.mark.parametrize("wait_ms", [0, 60_000])
+@in_loop
+async def test_a_damaged_log_moves_after_its_repair(field, wait_ms, monkeypatch) -> None:
+    monkeypatch.setattr(damage, "WAIT_MS", wait_ms)
+    broker = Broker()
+    broker.open()
+    broker.fill(20)
+    intact = read_all(broker.log)
+    damaged = DamagedBatchOf(broker.log, 19, field)
+    broker.request()
+    moving = asyncio.create_task(broker.moves.run())
+    await damaged.found()
+    assert broker.where() == ONE
+    await damaged.repair()
+    await async_wait_until(lambda: broker.moves.moved)
+    moving.cancel()
+    assert (broker.where(), read_all(broker.log)) == (TWO, intact)
+    assert not any(one.offline for one in broker.manager.directories)

@@ -132,7 +132,7 @@ def test_a_refused_append_is_told_at_once() -> None:
     assert host.streams.left == 1
 
 
-def test_a_damaged_log_goes_offline_alone() -> None:
+def test_a_damaged_batch_takes_no_replica_offline() -> None:
     host = TwoDiskHost()
     partition = host.partitions[TOPIC_ID, 0]
     log = host.log(0)
@@ -141,11 +141,12 @@ def test_a_damaged_log_goes_offline_alone() -> None:
     log.config = replace(log.config, segment_bytes=log.size_bytes)
     fill(partition, b"x")  # into a new segment: those before are read by their indexes
     host.vfs.open(f"/a/topic-0/{0:020}.log", OpenMode.WRITE).pwrite(bytes(40), 0)
-    with pytest.raises(ProtocolError, match="KAFKA_STORAGE_ERROR"):
-        partition.read(2, 100, committed_only=False, at_least_one=True)
-    assert host.roles() == [Role.OFFLINE, Role.LEADER]
-    assert host.states() == {0: ReplicaState.DAMAGED}
-    assert host.streams.unfollowed == [(TOPIC_ID, 0)]
+    with pytest.raises(ProtocolError, match="REPLICA_NOT_AVAILABLE"):
+        partition.read(0, 100, committed_only=False, at_least_one=True)
+    host.health.look()
+    assert partition.read(2, 100, committed_only=False, at_least_one=True).read()
+    assert host.roles() == [Role.LEADER, Role.LEADER]
+    assert host.states() == {}
 
 
 def test_damage_that_was_found_in_the_background_is_told() -> None:
@@ -155,6 +156,7 @@ def test_damage_that_was_found_in_the_background_is_told() -> None:
     host.health.look()
     assert host.roles() == [Role.LEADER, Role.OFFLINE]
     assert host.states() == {1: ReplicaState.DAMAGED}
+    assert host.streams.unfollowed == [(TOPIC_ID, 1)]
     assert host.changed.is_set()
 
 

@@ -17,7 +17,6 @@ from ottla.core.problems import ProblemKind
 from storage.checkpoints import MemoryStore
 from storage.config import LogConfig
 from storage.log import Log
-from storage.vfs import OpenMode
 from tests.support.storage.disk import fill
 from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import async_wait_until
@@ -90,17 +89,15 @@ class FakeReplicaHost:
         self.replicas.on_metadata("t", self.info)
 
     def damage(self) -> None:
-        """A synced log, broken while the process was away."""
+        """A synced log whose segment was removed while the process was away."""
         log = self.logs.open_log("t", 0, TOPIC_ID, LogConfig())
         fill(log, 3)
         log.flush()
         log.note_checkpoint()
         self.logs.checkpoints.commit()
-        size = log.size_bytes
         self.vfs.process_crash()
         self.start()
-        file = self.vfs.open(f"/logs/t-0/{0:020}.log", OpenMode.WRITE)
-        file.pwrite(bytes(40), size // 3)
+        self.vfs.unlink(f"/logs/t-0/{0:020}.log")
 
     def asides(self) -> list[str]:
         return [name for name in self.vfs.listdir("/logs") if name.endswith("-damaged")]
@@ -196,6 +193,22 @@ def test_a_damaged_replica_is_made_again_once_another_leads(
         assert host.let == [KEY, KEY]
         (kept,) = host.asides()
         assert f"renamed to /logs/{kept}" in caplog.text
+
+    play(host, story)
+
+
+def test_a_log_that_lost_its_end_leaves_the_isr_and_keeps_its_records() -> None:
+    host = FakeReplicaHost()
+    log = host.logs.open_log("t", 0, TOPIC_ID, LogConfig())
+    log.lost_its_end = True
+
+    async def story() -> None:
+        host.replicas.queue(KEY)
+        await wait_idle(host, 1)
+        assert host.replicas.failed == {KEY: ReplicaState.DAMAGED}
+        host.tell(leader_id=2)
+        await wait_idle(host, 2)
+        assert (host.taken, host.replicas.failed, host.asides()) == ([None, log], {}, [])
 
     play(host, story)
 

@@ -1,0 +1,1 @@
+"""Repairs damaged ranges of logs from other replicas and from the archive."""

@@ -1,0 +1,84 @@
+"""Reads a copy from the archive. Only a broker with an archive imports this module."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from broker.generated.repair_pb2 import DAMAGED, INTACT, MISSING, Copy, Read
+from broker.repair.copies import cut, epoch_ends, shared_end, unavailable
+from ottla.core.errors import DecodeError
+from storage.archive.manifests import read_location, read_message, read_page
+from storage.archive.seeding import renumbered
+from storage.archive.store import ArchiveError, DamagedObject, Store
+from storage.generated.archive_pb2 import Extent, Manifest, Topic
+
+if TYPE_CHECKING:
+    from broker.archive.view import ArchiveView
+    from controller.state import Restore
+    from storage.log import Log
+
+
+async def read_archived(view: ArchiveView, restore: Restore | None, log: Log, read: Read) -> Copy:
+    """Return the batches of at most one extent, or why there are none.
+
+    A topic that was downloaded by `restore` also has a copy in the restore point.
+    """
+    try:
+        copy = await _read(view.store, view.topic(log.topic_id), log, read)
+        if copy.outcome != INTACT and restore is not None and restore.is_download:
+            restored = await _read_restored(view.store, restore, log, read)
+            copy = restored if restored.outcome == INTACT else copy
+    except ArchiveError as error:
+        return unavailable(read, f"cannot be read ({error})")
+    if copy.outcome != INTACT and not view.is_current:
+        return unavailable(read, "has a manifest that this broker has not read yet")
+    return copy
+
+
+async def _read_restored(store: Store, restore: Restore, log: Log, read: Read) -> Copy:
+    try:
+        manifest = await read_message(store, Manifest, restore.manifest_key)
+    except DamagedObject:  # the point has expired
+        return _missing(read.end_offset)
+    topic = next((one for one in manifest.topics if one.topic_id == restore.source_topic_id), None)
+    copy = await _read(store, topic, log, read)
+    try:
+        copy.batches = bytes(await asyncio.to_thread(renumbered, copy.batches, read.base_offset))
+    except DecodeError:
+        return _missing(copy.end_offset)
+    return copy
+
+
+async def _read(store: Store, topic: Topic | None, log: Log, read: Read) -> Copy:
+    if topic is None or log.partition >= len(topic.partitions):
+        return _missing(read.end_offset)
+    archived, offset = topic.partitions[log.partition], read.base_offset
+    entries = [(one.leader_epoch, one.start_offset) for one in archived.epochs]
+    shared = shared_end(epoch_ends(entries, archived.end_offset), read.epoch_ends)
+    end_offset = min(read.end_offset, shared)
+    extent = _first_after(archived.extents, offset)
+    try:
+        if extent is not None and extent.is_page and offset < end_offset:
+            end_offset = min(end_offset, extent.end_offset)
+            extent = _first_after((await read_page(store, extent)).extents, offset)
+        if extent is None or offset >= end_offset:
+            return _missing(read.end_offset)
+        if extent.base_offset > offset:
+            return _missing(min(extent.base_offset, end_offset))
+        end_offset = min(end_offset, extent.end_offset)
+        data = await read_location(store, extent.location) if extent.location.size else b""
+        copy = await asyncio.to_thread(cut, data, offset, end_offset, compacts=log.config.compacts)
+    except (DamagedObject, DecodeError) as error:
+        return Copy(outcome=DAMAGED, end_offset=end_offset, reason=f"is damaged too ({error})")
+    # A gap may be an object that the archive has lost, which is no reason to give records up here.
+    return copy if data and (copy.outcome == INTACT or copy.batches) else _missing(copy.end_offset)
+
+
+def _first_after(extents: Iterable[Extent], offset: int) -> Extent | None:
+    return next((one for one in extents if one.end_offset > offset), None)
+
+
+def _missing(end_offset: int) -> Copy:
+    return Copy(outcome=MISSING, end_offset=end_offset, reason="does not have them")

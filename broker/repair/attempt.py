@@ -1,0 +1,213 @@
+"""One attempt to repair one damaged range."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from broker.generated.repair_pb2 import DAMAGED, EMPTY, UNAVAILABLE, Copy
+from broker.repair.copies import cut, is_gap
+from broker.repair.sources import ARCHIVE, Responses, Sources, compacted_of, name_of, originals_in
+from broker.repair.status import RangeState, RepairCounts
+from ottla.core.errors import ErrorCode, ProtocolError
+from storage.repair import damaged_bytes, repair, with_needed_markers
+
+if TYPE_CHECKING:
+    from storage.damage import Damage
+    from storage.log import Log
+
+logger = logging.getLogger(__name__)
+
+WRITE_BYTES: Final = 16 << 20
+"""Adjacent pieces are written together up to this size, since a write may copy the segment."""
+
+
+class RangeChanged(Exception):
+    """The range is another one by now, or the log is busy. The attempt is repeated soon."""
+
+
+@dataclass(slots=True)
+class Failure:
+    """Why offsets remain damaged."""
+
+    lacking: list[Responses] = field(default_factory=list)
+    """The parts without a copy."""
+    error: str | None = None
+    """Why the log has refused a copy."""
+    distrusted: Collection[int] = ()
+    """The sources whose batches did not fit. The next attempt leaves them out."""
+
+    @property
+    def absent(self) -> list[int]:
+        return sorted({source for part in self.lacking for source in part.having(UNAVAILABLE)})
+
+    @property
+    def state(self) -> RangeState:
+        return RangeState.WAITING if self.error or self.absent else RangeState.NO_COPY
+
+    def __str__(self) -> str:
+        return self.error or str(max(self.lacking, key=lambda part: len(part.having(UNAVAILABLE))))
+
+
+class Attempt:
+    """Walks through a range and writes the first run of pieces that sources have.
+
+    What remains is a new range with its own attempt. In `given_up`, the empty batches of another
+    replica are accepted although a source is absent.
+    """
+
+    def __init__(
+        self,
+        sources: Sources,
+        log: Log,
+        damage: Damage,
+        counts: RepairCounts,
+        *,
+        given_up: range = range(0),
+    ) -> None:
+        self._sources = sources
+        self._log = log
+        self._damage = damage
+        self._counts = counts
+        self._given_up = given_up
+        self._truncations = log.truncations
+        self._pieces: list[tuple[int, int, Copy]] = []
+        """Adjacent copies, each with its source and base offset."""
+
+    async def run(
+        self, brokers: Collection[int], distrusted: Collection[int], resent: bytes | None
+    ) -> Failure | None:
+        """Return None if something was written. Raises RangeChanged.
+
+        `resent` is a batch that its producer has sent again.
+        """
+        log, damage = self._log, self._damage
+        try:
+            if damage.end_offset <= log.log_start_offset:  # deleted records need no copy
+                await self._write(damage.base_offset, damage.end_offset, b"")
+            elif resent is not None and await originals_in(resent, log, damage):
+                await self._write(damage.base_offset, damage.end_offset, resent)
+                self._note_repaired(damage.base_offset, damage.end_offset, resent, "their producer")
+            else:
+                lacking = await self._collect(brokers, distrusted)
+                if not (self._pieces or lacking):  # the log start has passed the range
+                    raise RangeChanged
+                if not self._pieces:
+                    return None if await self._write_gap(lacking) else Failure(lacking)
+                await self._write_pieces()
+        except ProtocolError as error:
+            failure = Failure(error=f"a copy could not be written: {error.message or error}")
+            if error.code is ErrorCode.CORRUPT_MESSAGE:
+                failure.distrusted = {*distrusted, *(source for source, _, _ in self._pieces)}
+            return failure
+        return None
+
+    async def _collect(
+        self, brokers: Collection[int], distrusted: Collection[int]
+    ) -> list[Responses]:
+        """Fill `_pieces`, and return the parts before them that have no copy."""
+        log, damage = self._log, self._damage
+        lacking = []
+        offset, size = max(damage.base_offset, log.log_start_offset), 0
+        while offset < damage.end_offset and size < WRITE_BYTES:
+            responses = await self._sources.ask(
+                log, damage, offset, damage.end_offset, brokers=brokers, distrusted=distrusted
+            )
+            self._check_unchanged()
+            source = responses.best(waits=offset not in self._given_up)
+            if source is None:
+                if self._pieces:
+                    break
+                lacking.append(responses)
+            else:
+                copy = responses.copies[source]
+                if copy.is_original:
+                    self._pieces = [(source, damage.base_offset, copy)]
+                    break
+                if copy.outcome == EMPTY:  # another source may have the records after this piece
+                    copy = await asyncio.to_thread(
+                        cut, copy.batches, offset, responses.end_offset, compacts=False
+                    )
+                self._pieces.append((source, offset, copy))
+                size += len(copy.batches)
+            offset = responses.end_offset
+        return lacking
+
+    async def _write_gap(self, lacking: list[Responses]) -> bool:
+        """Repair the first part in which compaction had left nothing. False if there is none."""
+        log, damage = self._log, self._damage
+        if not log.config.compacts or damage.size > WRITE_BYTES:
+            return False
+        damaged = await damaged_bytes(log, damage, damage.size)
+        segment = log.segment_at(damage.base_offset)
+        in_range = range(damage.base_offset, damage.end_offset)
+        in_segment = range(segment.base_offset, segment.next_offset)
+        for part in lacking:
+            first, end = part.base_offset, part.end_offset
+            if (
+                end < in_segment.stop  # a batch always ends there
+                # The log start may lie inside a batch whose last offset is damaged.
+                and not damage.base_offset < first <= log.log_start_offset
+                and len(damaged) == damage.size
+                and part.having(DAMAGED)
+                and await asyncio.to_thread(is_gap, damaged, first, end, in_range, in_segment)
+            ):
+                await self._write(first, end, b"")
+                logger.warning("%s: compaction had left no batch there", describe(log, first, end))
+                return True
+        return False
+
+    async def _write_pieces(self) -> None:
+        log, pieces = self._log, self._pieces
+        base_offset, end_offset = pieces[0][1], pieces[-1][2].end_offset
+        batches = await asyncio.to_thread(b"".join, (copy.batches for _, _, copy in pieces))
+        if any(copy.removed_offset > offset for _, offset, copy in pieces):
+            completed = await with_needed_markers(log, base_offset, end_offset, batches)
+            if completed is None:
+                raise RangeChanged
+            batches = completed
+        self._check_unchanged()
+        is_given_up = False
+        for _, offset, copy in pieces:
+            if copy.outcome == EMPTY:
+                is_given_up = True
+            else:
+                log.deletions.note_repair(compacted_of(copy), offset, copy.end_offset)
+        await self._write(base_offset, end_offset, batches, keeps_bytes=is_given_up)
+        sources = sorted({source for source, _, _ in pieces})
+        names = " and ".join(map(name_of, sources))
+        if is_given_up:
+            self._counts.given_up += 1
+            logger.warning(
+                "%s: copied from %s, where records among them are given up",
+                describe(log, base_offset, end_offset),
+                names,
+            )
+        else:
+            self._counts.from_archive += ARCHIVE in sources
+            self._note_repaired(base_offset, end_offset, batches, names)
+
+    async def _write(
+        self, base_offset: int, end_offset: int, batches: bytes, *, keeps_bytes: bool = False
+    ) -> None:
+        self._check_unchanged()
+        if not await repair(self._log, base_offset, end_offset, batches, keeps_bytes=keeps_bytes):
+            raise RangeChanged
+
+    def _check_unchanged(self) -> None:
+        """After a truncation, the same offsets may belong to another history."""
+        log, damage = self._log, self._damage
+        if log.truncations != self._truncations or log.damage.at(damage.base_offset) != damage:
+            raise RangeChanged
+
+    def _note_repaired(self, base_offset: int, end_offset: int, batches: bytes, names: str) -> None:
+        self._counts.repaired += 1
+        self._counts.repaired_bytes += len(batches)
+        logger.warning("%s: repaired from %s", describe(self._log, base_offset, end_offset), names)
+
+
+def describe(log: Log, base_offset: int, end_offset: int) -> str:
+    return f"offsets {base_offset} to {end_offset - 1} of {log.topic}-{log.partition}"

@@ -1,0 +1,142 @@
+"""Decides whether the batches of another log can stand for damaged ones. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from broker.generated.repair_pb2 import EMPTY, INTACT, UNAVAILABLE, Copy, Read
+from ottla.core.errors import DecodeError
+from ottla.record.batch import (
+    ATTRIBUTES_POSITION,
+    CRC_POSITION,
+    HEADER_SIZE,
+    crc_matches,
+    iter_headers,
+    read_header,
+)
+from storage.placeholders import given_up, is_given_up, placeholder
+
+NO_EPOCH: Final = -1
+_CRC: Final = slice(CRC_POSITION, ATTRIBUTES_POSITION)
+
+
+def epoch_ends(entries: Sequence[tuple[int, int]], log_end_offset: int) -> dict[int, int]:
+    """The exclusive end offset of each leader epoch, from (leader epoch, start offset)."""
+    ends = [*(start_offset for _, start_offset in entries), log_end_offset]
+    return dict(zip([NO_EPOCH, *(epoch for epoch, _ in entries)], ends, strict=True))
+
+
+def shared_end(ours: Mapping[int, int], theirs: Mapping[int, int]) -> int:
+    """The offset below which two logs have one history, by their `epoch_ends`.
+
+    One leader writes in an epoch, so logs agree as far as both have that epoch. The newest common
+    epoch decides, since a compacted log may lack older ones.
+    """
+    common = (min(end, theirs[epoch]) for epoch, end in ours.items() if epoch in theirs)
+    return max(common, default=0)
+
+
+def unavailable(read: Read, reason: str) -> Copy:
+    return Copy(outcome=UNAVAILABLE, end_offset=read.end_offset, reason=reason)
+
+
+def cut(data: bytes, base_offset: int, end_offset: int, *, compacts: bool) -> Copy:
+    """The longest copy from `base_offset` on that is either all intact or all empty.
+
+    `data` has all batches of a source in [`base_offset`, `end_offset`), and maybe others. A gap is
+    intact only if the topic `compacts`. Raises DecodeError.
+    """
+    parts: list[bytes] = []
+    outcome, offset = None, base_offset
+    for position, header in iter_headers(data):
+        if header.next_offset <= base_offset:
+            continue
+        if header.base_offset >= end_offset:
+            break
+        if header.base_offset > offset and not compacts:
+            if outcome == INTACT:
+                break
+            outcome, offset = EMPTY, header.base_offset
+        kind = EMPTY if is_given_up(header) or not (header.record_count or compacts) else INTACT
+        if outcome not in (None, kind):
+            end_offset = offset
+            break
+        outcome, next_offset = kind, min(header.next_offset, end_offset)
+        if is_given_up(header):
+            first = max(header.base_offset, offset)
+            parts.append(given_up(first, next_offset, header.leader_epoch))
+        elif header.record_count or offset <= header.base_offset <= header.last_offset < end_offset:
+            parts.append(data[position : position + header.size])
+        offset = next_offset
+    if outcome is None:
+        outcome = INTACT if compacts else EMPTY
+    elif outcome == INTACT and not compacts:
+        end_offset = offset
+    reason = "has them" if outcome == INTACT else "has given them up"
+    return Copy(outcome=outcome, end_offset=end_offset, batches=b"".join(parts), reason=reason)
+
+
+def check_received(copy: Copy, read: Read) -> None:
+    """Raise DecodeError unless `copy` is a valid response to `read`."""
+    if not read.base_offset < copy.end_offset <= read.end_offset:
+        raise DecodeError(f"it ends at offset {copy.end_offset}")
+    data, offset = copy.batches, 0
+    for position, header in iter_headers(data):
+        is_inside = read.base_offset < header.next_offset <= copy.end_offset
+        if header.base_offset < offset or not is_inside or not crc_matches(data, position, header):
+            raise DecodeError(f"its batch at offset {header.base_offset} is wrong")
+        offset = header.next_offset
+
+
+def find_originals(batches: bytes, damaged: bytes) -> bytes | None:
+    """Those of `batches` that `damaged` consisted of, or None unless all are found.
+
+    Compaction may have removed the others. A batch is recognised by its CRC, or by all that the CRC
+    covers. Equal batches differ in their offset, so that may be wrong only in one bit, and only if
+    nothing else is.
+    """
+    found = bytearray()
+    for position, header in iter_headers(batches):
+        new = batches[position : position + header.size]
+        old = damaged[len(found) : len(found) + header.size]
+        if wrong_bits := int.from_bytes(new[:8]) ^ int.from_bytes(old[:8]):
+            is_same = wrong_bits.bit_count() == 1 and new[8:] == old[8:]
+        else:
+            is_same = new[_CRC] == old[_CRC] or new[_CRC.stop :] == old[_CRC.stop :]
+        if is_same:
+            found += new
+    return bytes(found) if found and len(found) == len(damaged) else None
+
+
+def is_gap(
+    damaged: bytes, base_offset: int, end_offset: int, in_range: range, in_segment: range
+) -> bool:
+    """Whether the bytes of a damaged range show that it had no batch with these offsets.
+
+    A range includes the gaps of compaction beside its batches. If one replica is damaged before a
+    gap and another after it, no source vouches for the gap. The headers count only if their
+    lengths add up, and if a wrong CRC shows that each batch's fault is not in its base offset.
+    Their offsets must also rise within `in_range`, or within `in_segment` after a partial repair.
+    """
+    position, possible = 0, in_range
+    while position < len(damaged):
+        try:
+            header = read_header(damaged, position)
+        except DecodeError:
+            return False
+        first, end, inner = header.base_offset, header.next_offset, header.size - HEADER_SIZE
+        if not 0 <= first < end or position + header.size > len(damaged):
+            return False
+        if inner and damaged.startswith(
+            placeholder(first, end, header.leader_epoch, inner), position
+        ):
+            position += HEADER_SIZE  # the bytes from before a partial repair follow
+            possible = in_segment
+        elif crc_matches(damaged, position, header) or (first < end_offset and base_offset < end):
+            return False
+        elif first in possible and end <= possible.stop:
+            position, possible = position + header.size, range(end, possible.stop)
+        else:
+            return False
+    return bool(damaged)

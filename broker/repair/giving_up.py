@@ -1,0 +1,89 @@
+"""Gives up damaged offsets that have no intact copy, on all replicas."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from broker.generated.repair_pb2 import GiveUp, Offsets, Request
+from broker.repair.attempt import describe
+from broker.repair.log_source import knows_transactions
+from broker.repair.repairer import Repairer
+from broker.repair.sources import Responses, Sources
+from ottla.core.errors import ErrorCode, ProtocolError
+from storage.repair import give_up
+
+if TYPE_CHECKING:
+    from broker.replication.replica import Replica
+    from storage.log import Log
+
+FORWARD_MS_MAX: Final = 60_000
+NOTIFY_MS_MAX: Final = 15_000
+
+
+class GivingUp:
+    """One replica writes the empty batches and transaction markers, and the others copy them.
+
+    That replica is one that has seen the batches intact, if there is one. A replica with a
+    placeholder would have to guess how their transactions ended.
+    """
+
+    def __init__(self, sources: Sources, repairer: Repairer) -> None:
+        self._sources = sources
+        self._repairer = repairer
+
+    async def find_lost(self, replica: Replica, request: GiveUp) -> list[Responses]:
+        """Repair what has a copy, and return the other parts. Raises ProtocolError to refuse."""
+        log, offsets = replica.usable_log, range(request.base_offset, request.end_offset)
+        name = describe(log, offsets.start, offsets.stop)
+        failures = await self._repairer.repair_now(replica, offsets, is_given_up=request.is_forced)
+        for failure in failures:
+            if failure.error is not None:
+                raise _refusal(f"{name} are not lost, but {failure}")
+            if failure.absent and not request.is_forced:
+                raise _refusal(
+                    f"{name} may have an intact copy: {failure}. Make that copy available, or "
+                    "add --force if it is lost for good"
+                )
+        return [
+            Responses(base_offset, end_offset, part.copies)
+            for failure in failures
+            for part in failure.lacking
+            if (base_offset := max(part.base_offset, offsets.start))
+            < (end_offset := min(part.end_offset, offsets.stop))
+        ]
+
+    async def run(self, replica: Replica, request: GiveUp, *, may_forward: bool) -> list[Responses]:
+        """Return the parts that were given up. Raises ProtocolError."""
+        log = replica.usable_log
+        truncations = log.truncations
+        lost = await self.find_lost(replica, request)
+        for part in lost:
+            base_offset, end_offset = part.base_offset, part.end_offset
+            knowing = [source for source, copy in part.copies.items() if copy.knows_transactions]
+            if may_forward and knowing and not knows_transactions(log, base_offset):
+                forwarded = Request(give_up=request)
+                forwarded.give_up.base_offset, forwarded.give_up.end_offset = (
+                    base_offset,
+                    end_offset,
+                )
+                await self._sources.call(min(knowing), log, forwarded, FORWARD_MS_MAX)
+            elif log.truncations == truncations and await give_up(
+                log, base_offset, end_offset, "commit" if request.commits else "abort"
+            ):
+                self._repairer.counts[log.directory.path].given_up += 1
+                others = self._sources.other_replicas(log)
+                await asyncio.gather(*(self._notify(one, log, part) for one in others))
+            else:
+                raise _refusal(f"{describe(log, base_offset, end_offset)} have changed: try again")
+        return lost
+
+    async def _notify(self, broker_id: int, log: Log, part: Responses) -> None:
+        offsets = Offsets(base_offset=part.base_offset, end_offset=part.end_offset)
+        with contextlib.suppress(ProtocolError):  # its own repair finds the empty batches later
+            await self._sources.call(broker_id, log, Request(given_up=offsets), NOTIFY_MS_MAX)
+
+
+def _refusal(message: str) -> ProtocolError:
+    return ProtocolError(ErrorCode.INVALID_REQUEST, message)

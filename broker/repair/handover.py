@@ -1,0 +1,104 @@
+"""Keeps the log of a replica that a reassignment has removed, until the leader does not need it.
+
+The log may be the only intact copy of a batch. A replica that was added has read the leader's whole
+log, and so has found its damage. If none was added, the leader checks its log first.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING, Final
+
+from broker.generated.repair_pb2 import HandOver, HandOverProgress, Offsets, Request
+from broker.repair.repairer import Repairer
+from broker.repair.sources import Sources
+from controller.tasks import start_in
+from ottla.core.errors import ErrorCode, ProtocolError
+from storage.examining import check_piece
+
+if TYPE_CHECKING:
+    from broker.control.metadata_cache import MetadataCache
+    from broker.replication.leaving_logs import LeavingLogs
+    from broker.replication.replica import Replica
+    from ottla.core.clock import Clock
+    from storage.log import Log
+
+logger = logging.getLogger(__name__)
+
+CHECK_BYTES: Final = 4 << 20
+CALLS_MAX: Final = 4
+RETRY_MS: Final = 500
+STALLED_MS_MAX: Final = 60_000
+"""After so long without progress, the log is set aside as stray."""
+
+
+class Handovers:
+    """The side of the broker that leaves."""
+
+    def __init__(
+        self, leaving: LeavingLogs, metadata: MetadataCache, sources: Sources, clock: Clock
+    ) -> None:
+        self._leaving = leaving
+        self._metadata = metadata
+        self._sources = sources
+        self._clock = clock
+        self._calls = asyncio.Semaphore(CALLS_MAX)
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            self._leaving.on_kept = lambda log, is_copied: start_in(
+                group, self._hand_over(log, is_copied)
+            )
+            await asyncio.Event().wait()
+
+    async def _hand_over(self, log: Log, is_copied: bool) -> None:
+        end_offset = 0 if is_copied else log.log_end_offset
+        leader_id, offset, progress_ms = None, 0, self._clock.now_ms()
+        while self._leaving.get((log.topic_id, log.partition)) is log:
+            info = self._metadata.state.partition(log.topic_id, log.partition)
+            if info is not None and info.leader_id != leader_id:
+                leader_id, offset = info.leader_id, 0
+            unchecked = Offsets(base_offset=offset, end_offset=end_offset)
+            is_last = offset >= end_offset
+            try:
+                offset = await self._call(leader_id, log, None if is_last else unchecked)
+            except ProtocolError as error:
+                if self._clock.now_ms() - progress_ms < STALLED_MS_MAX:
+                    await asyncio.sleep(RETRY_MS / 1000)
+                    continue
+                logger.warning(
+                    "%s-%d has moved, but its leader may still need this broker's log: %s",
+                    log.topic,
+                    log.partition,
+                    error,
+                )
+                self._leaving.release(log)
+            else:
+                progress_ms = self._clock.now_ms()
+                if is_last:
+                    self._leaving.delete(log)
+
+    async def _call(self, leader_id: int | None, log: Log, unchecked: Offsets | None) -> int:
+        if leader_id is None:
+            raise ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE)
+        request = Request(hand_over=HandOver(sender_id=self._sources.node_id, unchecked=unchecked))
+        async with self._calls:
+            response = await self._sources.call(leader_id, log, request, STALLED_MS_MAX)
+        return HandOverProgress.FromString(response).checked_offset
+
+
+async def take_over(repairer: Repairer, replica: Replica, request: HandOver) -> HandOverProgress:
+    """The leader's side. Raises ProtocolError while it may need the sender's log."""
+    log = replica.usable_log
+    if request.HasField("unchecked"):
+        end_offset = log.written_end_offset
+        offset, _ = await check_piece(log, request.unchecked.base_offset, CHECK_BYTES)
+        is_done = offset >= end_offset
+        return HandOverProgress(checked_offset=request.unchecked.end_offset if is_done else offset)
+    offsets = range(log.log_end_offset)
+    for failure in await repairer.repair_now(replica, offsets, former_replica=request.sender_id):
+        if failure.error is not None or request.sender_id in failure.absent:
+            raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, f"records are damaged: {failure}")
+    return HandOverProgress()

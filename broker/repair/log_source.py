@@ -1,0 +1,80 @@
+"""Reads a copy from a log of this broker, for a replica that is damaged."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from broker.generated.repair_pb2 import DAMAGED, MISSING, Copy, Read
+from broker.repair.copies import cut, epoch_ends, shared_end, unavailable
+from broker.replication.feed import next_offset_of
+from ottla.record.batch import read_header
+from storage.errors import DamagedBatch
+from storage.lookups import when_cached
+
+if TYPE_CHECKING:
+    from storage.log import Log, LogSlice
+
+PIECE_BYTES: Final = 1 << 20
+"""The size of a copy, unless its only batch is larger."""
+READS_MAX: Final = 8
+"""A read is repeated if it finds damage, or if the log changes meanwhile."""
+
+
+async def read_copy(log: Log, read: Read) -> Copy:
+    """Return checked batches, or why there are none. Raises the errors of `Log.read`."""
+    for _ in range(READS_MAX):
+        await log.damage.settled()
+        truncations, clean_offset = log.truncations, log.compacted.clean_offset
+        try:
+            copy = await _read_once(log, read)
+        except DamagedBatch:
+            continue
+        except OSError as error:
+            log.fail_reading(error)
+        if truncations == log.truncations:
+            # If a compaction has run meanwhile, the older and the newer value are the safe ones.
+            copy.clean_offset, copy.removed_offset = clean_offset, log.compacted.removed_offset
+            return copy
+    return unavailable(read, "is still examining its own log")
+
+
+def knows_transactions(log: Log, base_offset: int) -> bool:
+    """Whether the log has seen the damaged batches from `base_offset` on while they were intact."""
+    replay_offset = log.damage.replay_offset
+    return replay_offset is None or replay_offset > base_offset
+
+
+async def _read_once(log: Log, read: Read) -> Copy:
+    base_offset, written = read.base_offset, log.written_end_offset
+    shared = min(shared_end(epoch_ends(log.epochs.entries, written), read.epoch_ends), written)
+    offset, end_offset = max(base_offset, log.log_start_offset), min(read.end_offset, shared)
+    if offset >= end_offset:
+        is_other = shared <= base_offset < written
+        reason = "has other records there" if is_other else "does not have them"
+        return Copy(outcome=MISSING, end_offset=read.end_offset, reason=reason)
+    if shared < min(log.clean_offset, max(read.epoch_ends.values())):
+        return unavailable(read, "has compacted them with records of another history")
+    if (damage := log.damage.at(offset)) is not None:
+        return Copy(
+            outcome=DAMAGED,
+            end_offset=min(damage.end_offset, end_offset),
+            knows_transactions=knows_transactions(log, damage.base_offset),
+            reason="has the same damage",
+        )
+    found = await when_cached(partial(_find, log, offset, end_offset))
+    if found is None:
+        return unavailable(read, "is changing its log")
+    data = await asyncio.to_thread(found.read)
+    # The log start may lie inside a batch.
+    if (start_offset := min(offset, read_header(data).base_offset)) > base_offset:
+        return Copy(outcome=MISSING, end_offset=start_offset, reason="has deleted them")
+    end_offset = min(end_offset, await asyncio.to_thread(next_offset_of, data))
+    return await asyncio.to_thread(cut, data, base_offset, end_offset, compacts=log.config.compacts)
+
+
+def _find(log: Log, offset: int, end_offset: int) -> LogSlice | None:
+    """If no batch ends by `end_offset`, the next one proves that there is a gap."""
+    found = log.read(offset, PIECE_BYTES, end_offset=end_offset)
+    return found or log.read(offset, 1, end_offset=log.written_end_offset)

@@ -1,0 +1,229 @@
+"""Decides when each damaged range of this broker has its next attempt."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections import defaultdict
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from broker.repair.attempt import Attempt, Failure, RangeChanged, describe
+from broker.repair.sources import ARCHIVE, Sources
+from broker.repair.status import RangeState, RangeStatus, RepairCounts
+from broker.replication.partition_machine import Role
+from controller.rules import rules_of
+from controller.tasks import start_in
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.record.batch import read_header
+
+if TYPE_CHECKING:
+    from broker.control.metadata_cache import MetadataCache, MetadataDelta
+    from broker.replication.manager import ReplicaManager
+    from broker.replication.replica import Replica
+    from ottla.core.clock import Clock
+    from storage.damage import Damage
+    from storage.log import Log
+
+logger = logging.getLogger(__name__)
+
+PAUSE_MS_MIN: Final = 100
+PAUSE_MS_MAX: Final = 10_000
+BUSY_MS_MAX: Final = 10_000
+"""How long `repair_now` waits for a log that compaction rewrites."""
+
+
+@dataclass(slots=True)
+class _Range:
+    found_ms: int
+    due_ms: int = 0
+    pause_ms: int = PAUSE_MS_MIN
+    failure: Failure | None = None
+
+
+@dataclass(slots=True)
+class _Work:
+    """A replica with damage."""
+
+    ranges: dict[tuple[int, int], _Range] = field(default_factory=dict)
+    """By base offset and end offset."""
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class Repairer:
+    """Runs a task for each replica that has damage.
+
+    At most three attempts run at a time: a first one, a repeated one, and one for an internal
+    topic. New damage therefore does not queue behind other logs' ranges that have no copy.
+    """
+
+    def __init__(
+        self, replicas: ReplicaManager, metadata: MetadataCache, sources: Sources, clock: Clock
+    ) -> None:
+        self.counts: defaultdict[str, RepairCounts] = defaultdict(RepairCounts)
+        """By the path of the log directory."""
+        self._replicas = replicas
+        self._metadata = metadata
+        self._sources = sources
+        self._clock = clock
+        self._work: dict[Replica, _Work] = {}
+        self._first, self._repeated, self._internal = (asyncio.Lock() for _ in range(3))
+        self._group: asyncio.TaskGroup | None = None
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        unsubscribe = self._metadata.subscribe(self._on_delta)
+        try:
+            async with asyncio.TaskGroup() as self._group:
+                self._replicas.on_damage = self._on_damage
+                for replica in self._replicas.partitions:
+                    self._on_damage(replica)
+                await asyncio.Event().wait()
+        finally:
+            unsubscribe()
+
+    def ranges(self) -> list[RangeStatus]:
+        now_ms = self._clock.now_ms()
+        return [
+            RangeStatus(
+                replica.topic,
+                replica.index,
+                damage.base_offset,
+                damage.end_offset,
+                replica.usable_log.directory.path,
+                now_ms - one.found_ms,
+                one.failure.state if one.failure else RangeState.REPAIRING,
+                str(one.failure or "the repair is under way"),
+                tuple(s for s in one.failure.absent if s != ARCHIVE) if one.failure else (),
+            )
+            for replica, work in self._work.items()
+            for damage, one in self._current(replica, work)
+        ]
+
+    def retry_now(self) -> None:
+        for work in self._work.values():
+            _make_due(work)
+
+    async def repair_now(
+        self,
+        replica: Replica,
+        offsets: range,
+        *,
+        is_given_up: bool = False,
+        former_replica: int | None = None,
+    ) -> list[Failure]:
+        """Repair the ranges that overlap `offsets`, and return why parts of them remain.
+
+        `former_replica` is one more source. Raises ProtocolError.
+        """
+        failures: list[Failure] = []
+        offset, busy_ms = offsets.start, 0
+        given_up = offsets if is_given_up else range(0)
+        while True:
+            log = replica.usable_log
+            await log.damage.settled()
+            damage = next((one for one in log.damage.ranges if one.end_offset > offset), None)
+            if damage is None or damage.base_offset >= offsets.stop:
+                return failures
+            try:
+                failure = await self._attempt(replica, log, damage, None, given_up, former_replica)
+            except RangeChanged:
+                if (busy_ms := busy_ms + PAUSE_MS_MIN) > BUSY_MS_MAX:
+                    message = f"the log of {log.topic}-{log.partition} is busy: try again"
+                    raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, message) from None
+                await asyncio.sleep(PAUSE_MS_MIN / 1000)
+                continue
+            if failure is not None:
+                failures.append(failure)
+                offset = damage.end_offset
+
+    def _on_delta(self, delta: MetadataDelta) -> None:
+        if delta.brokers or delta.snapshot:
+            self.retry_now()
+
+    def _on_damage(self, replica: Replica) -> None:
+        if (work := self._work.get(replica)) is not None:
+            if replica.resent_batch is not None:
+                _make_due(work)
+            work.changed.set()
+        elif replica.log is not None and replica.log.damage.ranges:
+            work = self._work[replica] = _Work()
+            start_in(self._group, self._repair_all(replica, work))
+
+    def _current(self, replica: Replica, work: _Work) -> list[tuple[Damage, _Range]]:
+        log = replica.log
+        if log is None or not log.usable or replica.machine.role is Role.OFFLINE:
+            return []
+        known, now_ms = work.ranges, self._clock.now_ms()
+        damaged = {(one.base_offset, one.end_offset): one for one in log.damage.ranges}
+        work.ranges = {key: known.get(key) or _Range(now_ms) for key in damaged}
+        return [*zip(damaged.values(), work.ranges.values(), strict=True)]
+
+    async def _repair_all(self, replica: Replica, work: _Work) -> None:
+        try:
+            while current := self._current(replica, work):
+                work.changed.clear()
+                damage, one = min(current, key=lambda pair: pair[1].due_ms)
+                if (wait_ms := one.due_ms - self._clock.now_ms()) > 0:
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(wait_ms / 1000):
+                            await work.changed.wait()
+                else:
+                    await self._try(replica, damage, one)
+        finally:
+            del self._work[replica]
+            replica.resent_batch = None
+
+    async def _try(self, replica: Replica, damage: Damage, one: _Range) -> None:
+        log, before = replica.usable_log, one.failure
+        name = describe(log, damage.base_offset, damage.end_offset)
+        failure = None
+        try:
+            failure = await self._attempt(replica, log, damage, before, range(0), None)
+        except RangeChanged:
+            one.pause_ms = min(one.pause_ms, 4 * PAUSE_MS_MIN)
+        except Exception as error:  # the broker still serves all other records
+            logger.exception("%s: the repair has failed", name)
+            failure = Failure(error=f"the repair has failed: {error!r}")
+        one.due_ms = self._clock.now_ms() + one.pause_ms
+        one.pause_ms = min(2 * one.pause_ms, PAUSE_MS_MAX)
+        if failure is None:
+            return
+        one.failure = failure
+        if before is None or before.state is not failure.state:
+            logger.error("%s cannot be repaired now: %s", name, failure)
+        # Not at once: the other replicas may first need this log for their own repairs.
+        is_outdated = one.pause_ms == PAUSE_MS_MAX and any(
+            part.are_ahead_of(log) for part in failure.lacking
+        )
+        if is_outdated or (rules_of(self._metadata.state) < 28 and failure.lacking):
+            self._replicas.maybe_replace_log(replica)
+
+    async def _attempt(
+        self,
+        replica: Replica,
+        log: Log,
+        damage: Damage,
+        before: Failure | None,
+        given_up: range,
+        former_replica: int | None,
+    ) -> Failure | None:
+        async with (
+            self._repeated if before else self._internal if replica.internal else self._first
+        ):
+            brokers = self._sources.other_replicas(log)
+            if former_replica is not None and former_replica not in brokers:
+                brokers.append(former_replica)
+            counts = self.counts[log.directory.path]
+            resent = replica.resent_batch
+            if resent is not None and read_header(resent).base_offset < damage.end_offset:
+                replica.resent_batch = None
+            attempt = Attempt(self._sources, log, damage, counts, given_up=given_up)
+            return await attempt.run(brokers, before.distrusted if before else (), resent)
+
+
+def _make_due(work: _Work) -> None:
+    for one in work.ranges.values():
+        one.due_ms, one.pause_ms = min(one.due_ms, 1), PAUSE_MS_MIN  # after the new ranges
+    work.changed.set()

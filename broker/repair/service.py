@@ -1,0 +1,118 @@
+"""The entry point of the repair."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from broker.generated.repair_pb2 import GiveUp, Request
+from broker.repair.giving_up import GivingUp
+from broker.repair.handover import Handovers, take_over
+from broker.repair.log_source import read_copy
+from broker.repair.repairer import Repairer
+from broker.repair.sources import REPLICA_MS_MAX, Sources
+from broker.repair.status import RangeStatus
+from ottla.core.errors import ErrorCode, ProtocolError
+
+if TYPE_CHECKING:
+    from broker.archive.view import ArchiveView
+    from broker.common.internal.links import Transport
+    from broker.control.metadata_cache import MetadataCache
+    from broker.replication.manager import ReplicaManager
+    from ottla.core.clock import Clock
+
+READS_MAX: Final = 4
+"""How many copies this broker reads for others at a time."""
+
+
+class RepairService:
+    """Repairs the logs of this broker, and serves the repairs of other brokers."""
+
+    def __init__(
+        self,
+        node_id: int,
+        replicas: ReplicaManager,
+        metadata: MetadataCache,
+        transport: Transport,
+        clock: Clock,
+        archive: ArchiveView | None = None,
+    ) -> None:
+        sources = Sources(node_id, metadata, transport, archive)
+        self._replicas = replicas
+        self._repairer = Repairer(replicas, metadata, sources, clock)
+        self._giving_up = GivingUp(sources, self._repairer)
+        self._handovers = Handovers(replicas.leaving_logs, metadata, sources, clock)
+        self._reads = asyncio.Semaphore(READS_MAX)
+        self.counts = self._repairer.counts
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._repairer.run())
+            group.create_task(self._handovers.run())
+
+    def ranges(self) -> list[RangeStatus]:
+        """The damaged ranges of this broker's replicas."""
+        return self._repairer.ranges()
+
+    def retry_now(self) -> None:
+        """End the pauses between attempts."""
+        self._repairer.retry_now()
+
+    async def give_up(
+        self,
+        topic: str,
+        index: int,
+        offset: int,
+        *,
+        force: bool = False,
+        is_trial: bool = False,
+        marker: str | None = None,
+    ) -> list[range]:
+        """Give up the damaged range with `offset` on all replicas, and return the lost offsets.
+
+        Parts that have a copy are repaired instead, also in a trial. Raises ProtocolError if a
+        source that may have one is absent, unless `force` is set. `marker` is "commit" or
+        "abort": the outcome of transactions whose lost marker no replica has seen.
+        """
+        replica = self._replicas.partition(topic, index)
+        if (damage := replica.usable_log.damage.at(offset)) is None:
+            return []
+        asked = GiveUp(
+            base_offset=damage.base_offset,
+            end_offset=damage.end_offset,
+            is_forced=force,
+            commits=marker == "commit",
+        )
+        if is_trial:
+            lost = await self._giving_up.find_lost(replica, asked)
+        else:
+            lost = await self._giving_up.run(replica, asked, may_forward=True)
+        return [range(part.base_offset, part.end_offset) for part in lost]
+
+    async def serve(self, payload: bytes) -> bytes:
+        """Respond to a request of proto/repair.proto. Raises ProtocolError."""
+        request = Request.FromString(payload)
+        kind = request.WhichOneof("kind")
+        if kind == "read":
+            return await self._read(request)
+        replica = self._replicas.partition_by_id(request.topic_id, request.partition)
+        if kind == "hand_over":
+            return (await take_over(self._repairer, replica, request.hand_over)).SerializeToString()
+        if kind == "give_up":
+            await self._giving_up.run(replica, request.give_up, may_forward=False)
+        elif kind == "given_up":
+            offsets = range(request.given_up.base_offset, request.given_up.end_offset)
+            await self._repairer.repair_now(replica, offsets, is_given_up=True)
+        else:
+            raise ProtocolError(ErrorCode.INVALID_REQUEST, "the request is of an unknown kind")
+        return b""
+
+    async def _read(self, request: Request) -> bytes:
+        key, replicas = (request.topic_id, request.partition), self._replicas
+        log = replicas.leaving_logs.get(key) or replicas.partition_by_id(*key).usable_log
+        try:
+            async with asyncio.timeout(REPLICA_MS_MAX / 1000), self._reads:
+                return (await read_copy(log, request.read)).SerializeToString()
+        except TimeoutError:
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "its disk is too slow") from None

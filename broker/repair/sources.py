@@ -1,0 +1,199 @@
+"""Asks the other replicas and the archive for one piece of a damaged range."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from google.protobuf.message import DecodeError as MessageError
+
+from broker.generated.repair_pb2 import EMPTY, INTACT, UNAVAILABLE, Copy, Read, Request
+from broker.repair.copies import check_received, epoch_ends, find_originals, unavailable
+from broker.replication.feed import next_offset_of
+from controller.rules import rules_of
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from storage.compaction.deletions import Compacted
+from storage.repair import damaged_bytes
+
+if TYPE_CHECKING:
+    from broker.archive.view import ArchiveView
+    from broker.common.internal.links import Transport
+    from broker.control.metadata_cache import MetadataCache
+    from storage.damage import Damage
+    from storage.log import Log
+
+ARCHIVE: Final = -1
+"""The archive's number among the sources. The others are broker ids."""
+REPLICA_MS_MAX: Final = 10_000
+ARCHIVE_MS_MAX: Final = 60_000
+ARCHIVE_AFTER_MS: Final = 1_000
+"""The archive is asked when no replica has the piece, or none has sent it in this time."""
+
+
+def name_of(source: int) -> str:
+    return "the archive" if source == ARCHIVE else f"broker {source}"
+
+
+@dataclass(slots=True)
+class Responses:
+    """What the sources have for the offsets [`base_offset`, `end_offset`)."""
+
+    base_offset: int
+    end_offset: int
+    copies: dict[int, Copy] = field(default_factory=dict)
+
+    def having(self, outcome: int) -> list[int]:
+        return [source for source, copy in sorted(self.copies.items()) if copy.outcome == outcome]
+
+    def best(self, *, waits: bool) -> int | None:
+        """The source to copy. If `waits`, empty batches count only once all sources respond."""
+        if intact := self.having(INTACT):
+            return intact[-1]
+        if waits and self.having(UNAVAILABLE):
+            return None
+        return max(self.having(EMPTY), default=None)
+
+    def are_ahead_of(self, log: Log) -> bool:
+        """Whether all replicas that may have a copy have removed deletions that `log` has yet to
+        apply. Waiting does not help then, since a damaged log is not compacted."""
+        reached = max(self.base_offset, *log.compacted)
+        refused = [self.copies[one] for one in self.having(UNAVAILABLE) if one != ARCHIVE]
+        return bool(refused) and all(
+            min(copy.removed_offset, copy.end_offset) > reached for copy in refused
+        )
+
+    def __str__(self) -> str:
+        each = (f"{name_of(source)} {copy.reason}" for source, copy in sorted(self.copies.items()))
+        return ", ".join(each) or "there is no other replica and no archive"
+
+
+class Sources:
+    """The other brokers and the archive, as this broker reaches them."""
+
+    def __init__(
+        self,
+        node_id: int,
+        metadata: MetadataCache,
+        transport: Transport,
+        archive: ArchiveView | None,
+    ) -> None:
+        self.node_id = node_id
+        self._metadata = metadata
+        self._transport = transport
+        self._archive = archive
+
+    def other_replicas(self, log: Log) -> list[int]:
+        info = self._metadata.state.partition(log.topic_id, log.partition)
+        return [one for one in info.replicas if one != self.node_id] if info else []
+
+    async def call(self, broker_id: int, log: Log, request: Request, wait_ms: int) -> bytes:
+        """Send a request about the partition of `log`. Raises ProtocolError."""
+        if rules_of(self._metadata.state) < 28:
+            raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, "that needs metadata.version 28")
+        request.topic_id, request.partition = log.topic_id, log.partition
+        try:
+            async with asyncio.timeout(wait_ms / 1000):
+                return await self._transport.call(broker_id, request.SerializeToString())
+        except TimeoutError:
+            message = f"broker {broker_id} does not respond"
+            raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, message) from None
+
+    async def ask(
+        self,
+        log: Log,
+        damage: Damage,
+        base_offset: int,
+        end_offset: int,
+        *,
+        brokers: Collection[int],
+        distrusted: Collection[int],
+    ) -> Responses:
+        """Return at the first intact copy, so that a slow source delays nothing."""
+        ends = epoch_ends(log.epochs.entries, log.log_end_offset)
+        read = Read(base_offset=base_offset, end_offset=end_offset, epoch_ends=ends)
+        responses = Responses(base_offset, end_offset)
+        tasks: list[asyncio.Task[None]] = []
+
+        async def ask_one(source: int, after: list[asyncio.Task[None]]) -> None:
+            if after:
+                await asyncio.wait(after, timeout=ARCHIVE_AFTER_MS / 1000)
+            if source in distrusted:
+                copy = unavailable(read, "has sent batches that do not fit this log")
+            else:
+                copy = await _judged(await self._read(source, log, read), read, log, damage)
+            responses.copies[source] = copy
+            if copy.outcome == INTACT:
+                for task in tasks:
+                    task.cancel()
+
+        async with asyncio.TaskGroup() as group:
+            tasks += [group.create_task(ask_one(broker_id, [])) for broker_id in brokers]
+            if self._archive is not None:
+                tasks.append(group.create_task(ask_one(ARCHIVE, [*tasks])))
+        deciding = responses.having(INTACT)[-1:] or responses.copies
+        offsets = (responses.copies[source].end_offset for source in deciding)
+        responses.end_offset = min(offsets, default=end_offset)
+        return responses
+
+    async def _read(self, source: int, log: Log, read: Read) -> Copy:
+        try:
+            if source == ARCHIVE and self._archive is not None:
+                from broker.repair.archive_source import read_archived
+
+                restore = self._metadata.state.restores.get(log.topic_id)
+                async with asyncio.timeout(ARCHIVE_MS_MAX / 1000):
+                    copy = await read_archived(self._archive, restore, log, read)
+            else:
+                response = await self.call(source, log, Request(read=read), REPLICA_MS_MAX)
+                copy = Copy.FromString(response)
+            await asyncio.to_thread(check_received, copy, read)
+        except TimeoutError:
+            return unavailable(read, "does not respond")
+        except ProtocolError as error:
+            if error.code is ErrorCode.NETWORK_EXCEPTION:
+                return unavailable(read, "does not respond")
+            return unavailable(read, f"cannot send them ({error.message or error.code.name})")
+        except (DecodeError, MessageError) as error:
+            return unavailable(read, f"has sent a wrong copy ({error})")
+        return copy
+
+
+async def _judged(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
+    """Refuse a copy that could bring back what compaction has removed from `log`."""
+    if copy.outcome != INTACT:
+        return copy
+    if (originals := await originals_in(copy.batches, log, damage)) is not None:
+        return Copy(
+            outcome=INTACT, end_offset=damage.end_offset, batches=originals, is_original=True
+        )
+    if not log.compacted.accepts(compacted_of(copy), read.base_offset, copy.end_offset):
+        reason = "has a copy that is compacted differently"
+        return Copy(
+            outcome=UNAVAILABLE,
+            end_offset=copy.end_offset,
+            removed_offset=copy.removed_offset,
+            reason=reason,
+        )
+    return copy
+
+
+def compacted_of(copy: Copy) -> Compacted:
+    return Compacted(copy.clean_offset, copy.removed_offset)
+
+
+async def originals_in(batches: bytes, log: Log, damage: Damage) -> bytes | None:
+    """Return what the whole range provably held before its damage, if `batches` include that."""
+    if len(batches) < damage.size:
+        return None
+    try:
+        damaged = await damaged_bytes(log, damage, damage.size)
+    except ProtocolError:
+        return None
+    found = await asyncio.to_thread(find_originals, batches, damaged)
+    if found is None or len(found) != damage.size:
+        return None
+    # The end of the file may be lost too.
+    is_last = damage.end_offset == log.segment_at(damage.base_offset).next_offset
+    return None if is_last and next_offset_of(found) != damage.end_offset else found

@@ -1,0 +1,43 @@
+"""What the repair reports to operators."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class RangeState(StrEnum):
+    REPAIRING = "repairing"
+    """The first attempt has not ended."""
+    WAITING = "waiting"
+    """A source that may have the records is unavailable, or this disk has refused them."""
+    NO_COPY = "no_copy"
+    """All sources have responded, and none has the records."""
+
+
+@dataclass(frozen=True, slots=True)
+class RangeStatus:
+    """The damaged offsets [`base_offset`, `end_offset`) of a replica on this broker."""
+
+    topic: str
+    partition: int
+    base_offset: int
+    end_offset: int
+    directory: str
+    age_ms: int
+    state: RangeState
+    reason: str
+    """What each source has responded."""
+    absent: tuple[int, ...]
+    """The brokers that may have the records, but cannot provide them now."""
+
+
+@dataclass(slots=True)
+class RepairCounts:
+    """The ranges of one log directory since the start. Each part of a range counts."""
+
+    repaired: int = 0
+    repaired_bytes: int = 0
+    from_archive: int = 0
+    """Those of `repaired` that needed the archive."""
+    given_up: int = 0

@@ -1,0 +1,232 @@
+"""Keeps the replicas of a compacted partition in agreement about tombstones and markers.
+
+**Waiting.** Each follower reports how far it has compacted, and the leader sends the minimum to
+all. No replica removes a deletion (storage/compaction/deletions.py) above it. A replica that has
+not reported to this leader counts as 0. The reports also name the offset for which a replica waits.
+The others then compact that far, whatever their dirty ratio is.
+
+**The bound.** A deletion that expired `wait_ms_max` ago is removed all the same. Only a follower
+that is copying still holds it back, or a slow copy would have to begin again and again.
+
+**Outdated logs.** Waiting saves copies, but agreement does not depend on it. A follower learns with
+each subscription which deletions the leader may lack. If its log ends among them, the log is
+outdated, and the follower copies it anew. The exception is an unfinished copy of the very log that
+the leader has now. An outdated log ends below the high watermark, so it cannot join the ISR.
+
+Below metadata.version 28 nothing is sent. Deletions then stay while a replica is outside the ISR.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from broker.control.metadata_cache import MetadataCache
+from broker.replication.feed import ReplicaFeed
+from broker.replication.partition_machine import PartitionMachine
+from controller.rules import rules_of
+from ottla.core.clock import Clock
+from ottla.core.problems import Problem, ProblemKind, named
+from storage.compaction.deletions import KEEP_ALL, Limits, Removed
+from storage.config import NEVER
+
+if TYPE_CHECKING:
+    from storage.log import Log
+
+INTERRUPTION_MS_MAX: Final = 600_000
+"""A follower still counts as copying for so long after its subscription has ended."""
+
+
+class Report(NamedTuple):
+    """A replica has compacted below `clean_offset`, and needs all to reach `wanted_offset`."""
+
+    clean_offset: int = 0
+    wanted_offset: int = 0
+
+
+class LeaderLog(NamedTuple):
+    """What a follower learns with its subscription."""
+
+    removed_offset: int = 0
+    removed_version: int = 0
+    is_follower_eligible: bool = False
+    """The controller may elect the follower, so the follower must not discard its log."""
+    has_damage: bool = False
+    """The follower may have the only intact copy of a batch."""
+
+    @property
+    def removed(self) -> Removed:
+        return Removed(self.removed_offset, self.removed_version)
+
+
+def is_outdated(log_end_offset: int, own: Removed, source: Removed) -> bool:
+    """Whether a log with records may miss a deletion if it continues with those of `source`."""
+    return log_end_offset < source.end_offset and own != source
+
+
+def continue_from(log: Log, source: Removed) -> bool:
+    """Prepare a follower's log for the batches of `source`. False if the log is outdated."""
+    deletions = log.deletions
+    if log.log_end_offset >= source.end_offset:
+        deletions.note_complete_from(log.log_end_offset)
+    elif log.size_bytes or len(log.producers):
+        return not is_outdated(log.log_end_offset, deletions.removed, source)
+    else:
+        deletions.inherit(source)
+    return True
+
+
+@dataclass(slots=True)
+class CompactionContext:
+    """What the replicas of a broker share. `outdated_count` counts the logs copied anew."""
+
+    metadata: MetadataCache
+    clock: Clock
+    wait_ms_max: int
+    outdated_count: int = 0
+
+    @property
+    def has_reports(self) -> bool:
+        return rules_of(self.metadata.state) >= 28
+
+    def problems(self, replicas: Iterable[tuple[str, ReplicaCompaction]]) -> Iterator[Problem]:
+        """Name the topics that have waited for half of the bound. `replicas` come with theirs."""
+        topics, brokers = set[str](), set[int]()
+        before_ms = self.clock.timestamp_ms() - self.wait_ms_max // 2
+        for topic, replica in replicas:
+            if replica.waits_since_ms <= before_ms and (awaited := replica.awaited_replicas()):
+                topics.add(topic)
+                brokers.update(awaited)
+        if not topics:
+            return
+        otherwise = (
+            "after ottla.compaction.replica.wait.max.ms they are removed, and an absent replica "
+            "is copied anew when it returns"
+            if self.has_reports
+            else "below metadata.version 28 they stay until then"
+        )
+        yield Problem(
+            ProblemKind.COMPACTION_WAITS,
+            f"{named('topic', sorted(topics))} with expired tombstones or transaction markers "
+            f"that wait for the compaction on broker {', '.join(map(str, sorted(brokers)))}",
+            "start that broker and look for failed compactions in its log, or move its replicas "
+            f"with 'ottla broker drain'; {otherwise}",
+        )
+
+
+class ReplicaCompaction:
+    """One replica's part in the exchange, as the leader or as a follower."""
+
+    __slots__ = (
+        "_awaited",
+        "_context",
+        "_copying",
+        "_feed",
+        "_limits",
+        "_machine",
+        "_reported",
+        "_reports",
+        "_send",
+        "waits_since_ms",
+    )
+
+    def __init__(
+        self, machine: PartitionMachine, feed: ReplicaFeed, context: CompactionContext
+    ) -> None:
+        self._machine = machine
+        self._feed = feed
+        self._context = context
+        self._copying: dict[int, tuple[int, int]] = {}
+        """(position, wall time) of the followers that were last seen outside the ISR."""
+        self.on_new_epoch()
+
+    def on_new_epoch(self) -> None:
+        self.waits_since_ms = NEVER
+        self._awaited: tuple[int, ...] = ()
+        self._reports: dict[int, Report] = {}
+        self._limits = KEEP_ALL
+        self._reported: Report | None = None
+        self._send: Callable[[Report], None] | None = None
+
+    def on_report(self, follower_id: int, report: Report) -> None:
+        self._reports[follower_id] = report
+
+    def on_limits(self, limits: Limits, send: Callable[[Report], None]) -> None:
+        """The leader has sent its limits. `send` reports on the same subscription."""
+        self._limits, self._send, self._reported = limits, send, None
+
+    def awaited_replicas(self) -> tuple[int, ...]:
+        """The followers for which this leader keeps expired deletions."""
+        return self._awaited if self._machine.is_leader else ()
+
+    def describe(self, log: Log, follower_id: int, position: int) -> LeaderLog | None:
+        """What a follower that subscribes must know, or None if there is nothing to send."""
+        removed, machine = log.deletions.removed, self._machine
+        if removed.end_offset <= log.log_start_offset or not self._context.has_reports:
+            return None
+        info = self._context.metadata.state.partition(log.topic_id, log.partition)
+        elr, last_known = (info.elr, info.last_known_elr) if info else ((), ())
+        is_complete = follower_id in machine.maximal_isr or follower_id in elr
+        if is_complete and position >= machine.high_watermark > log.log_start_offset:
+            return None  # it has all that is committed, even if `removed` is only an estimate
+        is_eligible = is_complete or follower_id in last_known
+        return LeaderLog(*removed, is_eligible, bool(log.damage.ranges))
+
+    def exchange(self, log: Log | None) -> Limits:
+        """Send what has changed, and return the limits of this replica's compaction."""
+        self._awaited = ()
+        if log is None or not (log.config.compacts and log.usable):
+            return KEEP_ALL
+        machine, timestamp_ms = self._machine, self._context.clock.timestamp_ms()
+        pending = log.deletions.pending
+        due_offset = min(pending.due_offset(timestamp_ms), log.clean_offset)
+        self.waits_since_ms = pending.first_horizon_ms
+        if not self._context.has_reports:
+            absent = tuple(one for one in machine.replicas if one not in machine.isr)
+            self._awaited = absent if due_offset else ()
+            return KEEP_ALL if absent else Limits(machine.high_watermark)
+        own = _report(log, due_offset)
+        if machine.is_leader:
+            return self._lead(log, own, due_offset)
+        if self._send is not None and own != self._reported:
+            self._reported = own
+            self._send(own)
+        return self._limits
+
+    def _lead(self, log: Log, own: Report, due_offset: int) -> Limits:
+        reports = self._reports = {
+            one: self._reports.get(one, Report()) for one in self._machine.followers
+        }
+        self._awaited = tuple(one for one in reports if reports[one].clean_offset < due_offset)
+        limits = Limits(
+            agreed_offset=min(one.clean_offset for one in (own, *reports.values())),
+            overdue_offset=self._overdue_offset(log),
+            wanted_offset=max(one.wanted_offset for one in (own, *reports.values())),
+            wait_ms_max=self._context.wait_ms_max,
+        )
+        for subscription in self._feed.subscriptions:
+            subscription.send_limits(limits)
+        return limits
+
+    def _overdue_offset(self, log: Log) -> int:
+        """The offset below which a removal makes no copying follower begin again."""
+        machine, timestamp_ms = self._machine, self._context.clock.timestamp_ms()
+        for subscription in self._feed.subscriptions:
+            self._copying[subscription.follower_id] = (subscription.position, timestamp_ms)
+        oldest_ms = timestamp_ms - min(INTERRUPTION_MS_MAX, self._context.wait_ms_max)
+        self._copying = {
+            one: (position, seen_ms)
+            for one, (position, seen_ms) in self._copying.items()
+            if one in machine.followers and one not in machine.isr and seen_ms >= oldest_ms
+        }
+        lowest = min((position for position, _ in self._copying.values()), default=NEVER)
+        return lowest if lowest >= log.deletions.removed.end_offset else 0
+
+
+def _report(log: Log, due_offset: int) -> Report:
+    if log.damage.ranges:  # the repair needs a copy that is compacted as far, and lacks no deletion
+        return Report(0, max(log.compacted))
+    if log.log_end_offset < log.deletions.removed.end_offset:  # any removal would end this copy
+        return Report()
+    return Report(max(log.clean_offset, log.log_start_offset), due_offset)
