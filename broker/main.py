@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
+from broker.common.memory_use import limiting_cgroup
 from broker.common.settings.loading import Loaded
 from broker.control.errors import Superseded
 from broker.node.log_thread import logging_in_thread
@@ -25,6 +26,7 @@ from broker.node.machine import brokers_of, check_no_broker_is_left_out
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
+from broker.server.settings.memory import fit_to_memory
 from ottla import __version__
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import random_uuid, uuid_text
@@ -104,6 +106,7 @@ def build_parser() -> argparse.ArgumentParser:
         "--new-cluster-id", action="store_true", help="print a new cluster.id and end"
     )
     parser.add_argument("--launcher", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--local-nodes", type=int, default=1, help=argparse.SUPPRESS)
     parser.add_argument("--test-control", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("--version", action="version", version=f"ottla-server {__version__}")
     return parser
@@ -135,7 +138,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
         if options.format and not options.check:
             _format(options.config, first_users)
             return
-        nodes = _nodes(options.config, options.brokers)
+        nodes = _nodes(options.config, options.brokers, options.local_nodes)
         if options.check:
             _check(nodes)
             return
@@ -209,12 +212,13 @@ def _log_file() -> str:
     return "the log above"
 
 
-def _nodes(path: str, broker_count: int | None) -> list[Loaded[NodeSettings]]:
-    """The settings of each node that this command runs."""
+def _nodes(path: str, broker_count: int | None, local_nodes: int) -> list[Loaded[NodeSettings]]:
+    """The settings of each node that this command runs. `local_nodes` share the memory."""
     loaded = load_node_settings(path, dict(os.environ))
     nodes = [loaded] if broker_count is None else brokers_of(loaded, broker_count)
     check_no_broker_is_left_out([node.settings for node in nodes])
-    return nodes
+    _, limit_bytes = limiting_cgroup() or (None, None)
+    return [fit_to_memory(node, limit_bytes, max(len(nodes), local_nodes)) for node in nodes]
 
 
 def _check(nodes: Sequence[Loaded[NodeSettings]]) -> None:

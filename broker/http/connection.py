@@ -21,6 +21,7 @@ from uvicorn.config import Config
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
+from broker.common import tls_transport
 from broker.common.peers import end_when_revoked
 from broker.http.places import Place
 from broker.http.routes import HttpLimits
@@ -56,11 +57,8 @@ class Connections:
     async def serve(self, client: socket.socket, tls: ssl.SSLContext | None, place: Place) -> None:
         """Own `client` until its connection and its requests have ended. Raises OSError."""
         connection = HttpConnection(self._config, self._limits, place)
-        transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
-            lambda: connection,
-            client,
-            ssl=tls,
-            ssl_handshake_timeout=None if tls is None else self._limits.request_seconds_max,
+        transport = await tls_transport.accept(
+            lambda: connection, client, tls, self._limits.request_seconds_max
         )
         try:
             await connection.closed.wait()

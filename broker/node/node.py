@@ -16,6 +16,7 @@ from broker.node.roles.parts import STOPS, NodeParts
 from broker.server.settings import NodeSettings
 from controller.channels import MESSAGE_BYTES_MAX
 from ottla.core.errors import ConfigError
+from storage.memory import budget
 
 if TYPE_CHECKING:
     from broker.node.roles.broker import BrokerRole
@@ -94,6 +95,10 @@ class Node:
             admits=parts.admits_call,
         )
         async with contextlib.AsyncExitStack() as undo:
+            budget.log_directories = max(len(settings.identity.log_dirs), 1)
+            await parts.memory.check()
+            parts.start(group, parts.memory.run())
+            parts.readiness.add_problems(parts.memory.problems)
             lag = LoopLag()
             parts.start(group, lag.run())
             parts.start(group, ProblemLog().run(parts.readiness.problems, parts.clock))

@@ -59,7 +59,8 @@ def compile_run(part: str) -> re.Pattern[bytes]:
     else:
         before = head + small
         fields = rb"%s(?:%s(?:%s|%s)|%s)" % (small, same_id, _long(), _short(_FRAME_BYTES), _NULL)
-    first_id = rb"(?=%s%s(\0....))" % (before, _SHORT_VARINT)
+    # Behind a null, the count of headers and the next record would look like an id.
+    first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL, _SHORT_VARINT)
     # Not `++`, which Python before 3.11.5 gets wrong for a group.
     return re.compile(rb"%s(?>%s%s(?:\0|%s))+" % (first_id, head, fields, headers), re.DOTALL)
 

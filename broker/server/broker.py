@@ -40,6 +40,7 @@ from broker.coordinators.transactions.transaction_coordinator import (
     ProducerIds,
     TransactionCoordinator,
 )
+from broker.repair.service import RepairService
 from broker.replication.cold_reads import ColdReads
 from broker.replication.manager import ReplicaManager
 from broker.replication.remote_ends import HighWatermarkService, RemoteEnds
@@ -183,6 +184,7 @@ class Broker:
             settings.node_id, settings.cluster_id, markers, self.transactions
         )
         self.archive = self._open_archive(settings, cache, clock, tls)
+        self.repair = self._open_repair(settings, cache, clock, tls)
         secret_key = settings.delegation_tokens.secret_key
         self.services = BrokerServices(
             node_id=settings.node_id,
@@ -337,6 +339,22 @@ class Broker:
         self.link_services += (LinkService("Archiving", node_id, cluster_id, archive.serve),)
         return archive
 
+    def _open_repair(
+        self,
+        settings: NodeSettings,
+        cache: MetadataCache,
+        clock: SystemClock,
+        tls: Renewed[NodeTls],
+    ) -> RepairService:
+        node_id, cluster_id = settings.node_id, settings.cluster_id
+        self._repair_links = links = Links(
+            "Repair", node_id, cluster_id, cache, lambda: tls.current().dialling
+        )
+        view = None if self.archive is None else self.archive.view
+        repair = RepairService(node_id, self.replicas, cache, links, clock, view)
+        self.link_services += (LinkService("Repair", node_id, cluster_id, repair.serve),)
+        return repair
+
     async def _group_ids(self) -> list[str]:
         return [group.group_id for group in await self.groups.list_groups()]
 
@@ -345,6 +363,7 @@ class Broker:
         for archive_part in self._archive_parts:
             archive_part.close()
         self._audit_links.close()
+        self._repair_links.close()
         for part in (self.share_states, self.dead_letters, self._state_links, self._letter_links):
             part.close()
 
@@ -389,13 +408,14 @@ def _authorizer(settings: AccessSettings, cache: MetadataCache) -> Authorizer:
 
 
 def compactor(
-    settings: NodeSettings, logs: LogManager, vfs: OsVfs, clock: SystemClock
+    settings: NodeSettings, replicas: ReplicaManager, vfs: OsVfs, clock: SystemClock
 ) -> Compactor:
     """The background compaction of this broker's logs."""
     return Compactor(
-        logs,
+        replicas.log_manager,
         vfs,
         clock,
+        limits=replicas.compaction_limits,
         backoff_ms=settings.storage.compaction_backoff_ms,
         dedupe_buffer_bytes=settings.storage.dedupe_buffer_bytes,
     )

@@ -222,6 +222,19 @@ BROKER: Final = Dashboard(
             "Bps",
         ),
         Panel(
+            "Damage",
+            [
+                (f"ottla_damage_recent_places{{{_I}}}", "{{instance}} {{directory}}, in 30 days"),
+                (f"sum by (instance) (ottla_damaged_ranges{{{_I}}})", "{{instance}} not repaired"),
+            ],
+            help="Damaged ranges and files. 'ottla scrub status' names the ranges.",
+        ),
+        Panel(
+            "Time since the last scrub",
+            [(f"ottla_scrub_age_seconds{{{_I}}}", "{{instance}} {{directory}}")],
+            "s",
+        ),
+        Panel(
             "Lag of followers",
             [
                 (

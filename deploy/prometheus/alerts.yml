@@ -181,6 +181,42 @@ groups:
           summary: "{{ $labels.instance }} has a slow disk"
           remedy: "Look for its fault or its load with 'dmesg' and 'iostat -x 1'; 'ottla doctor' names the directory."
 
+      - alert: OttlaRecordsDamaged
+        expr: ottla_node_problem{kind="records_damaged"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged records that it cannot repair"
+          remedy: "Start the brokers of the other replicas; 'ottla doctor' names the offsets, and the command that gives them up."
+
+      - alert: OttlaDiskDamagesData
+        expr: ottla_node_problem{kind="disk_damages_data"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a disk that keeps damaging data"
+          remedy: "Run 'ottla scrub', and replace the disk; 'ottla doctor' names the directory."
+
+      - alert: OttlaScrubOverdue
+        expr: ottla_node_problem{kind="scrub_overdue"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has data that no scrub has checked in time"
+          remedy: "'ottla doctor' names the cause, and 'ottla scrub status' shows the progress."
+
+      - alert: OttlaBytesSetAside
+        expr: ottla_node_problem{kind="bytes_set_aside"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cut damaged bytes off a log at its start"
+          remedy: "Check that the partition had another in-sync replica; then delete the files that 'ottla doctor' names."
+
+      - alert: OttlaCompactionWaits
+        expr: ottla_node_problem{kind="compaction_waits"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps deleted keys for a replica that is absent or does not compact"
+          remedy: "Start the broker that 'ottla doctor' names, or move its replicas."
+
       - alert: OttlaLogSetAside
         expr: ottla_node_problem{kind="log_set_aside"} == 1
         labels: {severity: warning}
@@ -203,6 +239,14 @@ groups:
         annotations:
           summary: "An undeleted topic has partitions without a leader, and {{ $labels.instance }} lacks their folders"
           remedy: "Start the brokers that are down. If all run, 'ottla leader elect --unclean' accepts the loss."
+
+      - alert: OttlaMemoryShort
+        expr: ottla_node_problem{kind="memory_short"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is near its memory limit, and slows or refuses clients"
+          remedy: "Raise the memory limit, or add brokers; 'ottla doctor' shows the use."
 
       - alert: OttlaTooManyProducers
         expr: ottla_node_problem{kind="too_many_producers"} == 1

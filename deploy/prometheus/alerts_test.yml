@@ -400,9 +400,15 @@ tests:
       - {series: 'ottla_node_problem{instance="a",kind="foreign_controller"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="broker_unreachable"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="disk_slow"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="records_damaged"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="disk_damages_data"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="scrub_overdue"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="bytes_set_aside"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="compaction_waits"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="log_set_aside"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="unknown_logs"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="undeleted_log_missing"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="memory_short"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="too_many_producers"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="archive_behind"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="archive_foreign"}', values: "0x8 1x30 0x8"}
@@ -425,9 +431,15 @@ tests:
           - {labels: '{alertname="OttlaForeignController", kind="foreign_controller"}', value: 1}
           - {labels: '{alertname="OttlaBrokerUnreachable", kind="broker_unreachable"}', value: 1}
           - {labels: '{alertname="OttlaDiskSlow", kind="disk_slow"}', value: 1}
+          - {labels: '{alertname="OttlaRecordsDamaged", kind="records_damaged"}', value: 1}
+          - {labels: '{alertname="OttlaDiskDamagesData", kind="disk_damages_data"}', value: 1}
+          - {labels: '{alertname="OttlaScrubOverdue", kind="scrub_overdue"}', value: 1}
+          - {labels: '{alertname="OttlaBytesSetAside", kind="bytes_set_aside"}', value: 1}
+          - {labels: '{alertname="OttlaCompactionWaits", kind="compaction_waits"}', value: 1}
           - {labels: '{alertname="OttlaLogSetAside", kind="log_set_aside"}', value: 1}
           - {labels: '{alertname="OttlaUnknownLogs", kind="unknown_logs"}', value: 1}
           - {labels: '{alertname="OttlaUndeletedLogMissing", kind="undeleted_log_missing"}', value: 1}
+          - {labels: '{alertname="OttlaMemoryShort", kind="memory_short"}', value: 1}
           - {labels: '{alertname="OttlaTooManyProducers", kind="too_many_producers"}', value: 1}
           - {labels: '{alertname="OttlaArchiveBehind", kind="archive_behind"}', value: 1}
           - {labels: '{alertname="OttlaArchiveForeign", kind="archive_foreign"}', value: 1}

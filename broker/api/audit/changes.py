@@ -17,7 +17,7 @@ from broker.api.audit.summary import summary, word
 from broker.api.configs.resources import BROKER_TYPE, KINDS
 from ottla.core.accounts import USERS
 from ottla.core.acls import ResourceType
-from ottla.core.archive_names import ARCHIVE
+from ottla.core.archive_names import ARCHIVE, SCRUB
 from ottla.protocol.api import ApiKey
 from storage.time_slicing import paced
 
@@ -170,6 +170,8 @@ def _quota_name(part: Any) -> str:
 def _config_type(part: Any) -> str:
     if part.resource_type == BROKER_TYPE and part.resource_name.startswith(ARCHIVE):
         return "ARCHIVE"
+    if part.resource_type == BROKER_TYPE and part.resource_name.startswith(SCRUB):
+        return "SCRUB"
     if _is_account(part):
         return "USER"
     return KINDS.get(part.resource_type, str(part.resource_type)).upper().replace("-", "_")

@@ -15,7 +15,7 @@ from typing import Any, Final
 from broker.api.audit.entry import cut
 from ottla.core.accounts import CUT_OFF, JOIN, LEAVE
 from ottla.core.acls import AclPermission, Operation, PatternType, ResourceType
-from ottla.core.archive_names import ARGUMENTS
+from ottla.core.archive_names import ARGUMENTS, SCRUB_ARGUMENTS
 from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS
 from ottla.core.config_changes import ConfigOperation
@@ -55,7 +55,7 @@ _WORDS: Final[Mapping[str, type[IntEnum]]] = {
 """What the numbers in these fields mean."""
 _KNOWN: Final = frozenset(
     {*TOPIC_CONFIGS, *GROUP_CONFIGS, *CLIENT_METRICS_CONFIGS, *RUN_TIME_BROKER_CONFIGS}
-    | {UNDELETE, ARGUMENTS, JOIN, LEAVE, CUT_OFF}
+    | {UNDELETE, ARGUMENTS, SCRUB_ARGUMENTS, JOIN, LEAVE, CUT_OFF}
 )
 
 

@@ -14,6 +14,8 @@ import asyncio
 from collections.abc import Callable, Hashable
 from typing import Final
 
+from storage.memory import budget
+
 ENTRIES_MAX: Final = 256
 BYTES_MAX: Final = 16 * 1024 * 1024
 
@@ -21,7 +23,15 @@ BYTES_MAX: Final = 16 * 1024 * 1024
 class MetadataResponses:
     """The cached responses of one metadata offset."""
 
-    __slots__ = ("_bytes", "_bytes_max", "_entries_max", "_offset", "_responses", "_waiting")
+    __slots__ = (
+        "__weakref__",
+        "_bytes",
+        "_bytes_max",
+        "_entries_max",
+        "_offset",
+        "_responses",
+        "_waiting",
+    )
 
     def __init__(self, entries_max: int = ENTRIES_MAX, bytes_max: int = BYTES_MAX) -> None:
         self._responses: dict[Hashable, bytes] = {}
@@ -31,6 +41,7 @@ class MetadataResponses:
         self._offset: int | None = None
         self._entries_max = entries_max
         self._bytes_max = bytes_max
+        budget.when_short(self._clear)
 
     def __len__(self) -> int:
         return len(self._responses)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
 from ottla.protocol.messages.fetch_response import FetchResponse
-from storage.pace import detach, discard
+from storage.pace import TooLong, detach, discard
 from storage.time_slicing import paced, pause
 
 if TYPE_CHECKING:
@@ -36,12 +36,16 @@ class Fetch(Protocol):
         """Whether the response can be sent without waiting for more records."""
         ...
 
+    def check(self, reads: list[Read]) -> bool:
+        """Check the old records. Return False if an error has replaced some of them."""
+        ...
+
     def response(self, reads: list[Read]) -> FetchResponse: ...
 
 
 class Poll:
     """A fetch that may wait for records. Its reads can pause, so they run inside a `Work`. Outside
-    one, `begin` raises TooLong if a read has to wait.
+    one, `begin` raises TooLong if a read has to wait. Call it again at once, inside a `Work`.
 
     The partitions stop notifying the poll when it has its response, or when the connection cancels
     it because the client is gone.
@@ -56,6 +60,7 @@ class Poll:
         "_is_due",
         "_size",
         "_timer",
+        "_unchecked",
         "_wakers",
     )
 
@@ -67,6 +72,7 @@ class Poll:
         self._full: set[int] = set()
         self._is_checking = True  # a check runs or is scheduled, and will see all changes
         self._is_due = False
+        self._unchecked: list[Read] | None = None  # saves the second `begin` the look-ups
 
     def begin(self) -> FetchResponse | asyncio.Future[FetchResponse]:
         try:
@@ -136,14 +142,25 @@ class Poll:
             self._watch(waker.position, read)
         return self._size >= fetch.min_bytes or len(self._full) == len(self._wakers)
 
-    def _read(self) -> FetchResponse | None:
-        self._dirty.clear()
-        is_due = self._is_due
-        reads = self._fetch.read_all(self._watch)
-        if is_due or self._fetch.is_satisfied(reads):
-            return self._fetch.response(reads)
+    def _read(self, *, may_repeat: bool = True) -> FetchResponse | None:
+        fetch = self._fetch
+        reads, self._unchecked = self._unchecked, None
+        if reads is None:
+            self._dirty.clear()
+            is_due = self._is_due
+            reads = fetch.read_all(self._watch)
+            if not (is_due or fetch.is_satisfied(reads)):
+                discard(reads)
+                return None
+        try:
+            are_intact = fetch.check(reads)
+        except TooLong:
+            self._unchecked = reads
+            raise
+        if are_intact or not may_repeat:
+            return fetch.response(reads)
         discard(reads)
-        return None
+        return self._read(may_repeat=False)  # the log knows the damage now, so this read waits
 
     def _watch(self, position: int, read: Read) -> None:
         if read.partition is None:
@@ -164,6 +181,8 @@ class Poll:
             detach(self._leave)
 
     def _leave(self) -> None:
+        self._size = 0
+        self._full.clear()
         while self._wakers:
             _, waker = self._wakers.popitem()
             waker.partition.remove_waiter(waker)

@@ -42,8 +42,8 @@ class Read:
         Waiting adds nothing to such a read."""
         self.aborted: list[AbortedTransaction] = []
         self.error: ProtocolError | None = None
-        """If `partition` is set too, the archive has failed. The fetch then still waits, so that
-        the client does not ask again at once."""
+        """If `partition` is set too, a download or a repair is late. The fetch then still waits, so
+        that the client does not ask again at once."""
         self.preferred_replica: int | None = None
         """The replica from which the client should fetch instead. There are then no records."""
         self.diverging: EpochEndOffset | None = None

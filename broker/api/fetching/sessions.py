@@ -27,12 +27,14 @@ from typing import Final, TypeAlias
 from broker.common.fair_share import Budget, Holders
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from storage.memory import Use, budget
 from storage.pace import discard
 from storage.time_slicing import paced
 
 EVICTION_MS: Final = 120_000
 SESSIONS_MAX: Final = 1_000
 PARTITIONS_MAX: Final = 200_000
+_PARTITION_BYTES: Final = 400
 _EPOCH_MAX: Final = 2**31 - 1
 NO_SESSION: Final = 0
 FINAL_EPOCH: Final = -1
@@ -181,7 +183,7 @@ class FetchSessionCache:
     ) -> None:
         self._random = source
         self._sessions_max = sessions_max
-        self._partitions = Budget(partitions_max)
+        self._partitions = Budget(budget.count_for(Use.SESSIONS, _PARTITION_BYTES, partitions_max))
         self._holders: Holders[int] = Holders()
         self._eviction_ms = eviction_ms
         self._sessions: OrderedDict[int, FetchSession] = OrderedDict()  # used longest ago first

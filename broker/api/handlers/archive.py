@@ -11,13 +11,12 @@ request with `validate_only` changes nothing, since the audit log leaves it out.
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar, assert_never
+from typing import TYPE_CHECKING, Final, assert_never
 
+from broker.api.handlers.calls import arguments_of, check_right, respond
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
-from broker.api.security.permissions import REFUSAL_CODES, Permission
 from controller.archive_commands import check_level, not_finished
 from ottla.core.archive_names import ARCHIVE, ARGUMENTS
 from ottla.core.backup import (
@@ -25,13 +24,10 @@ from ottla.core.backup import (
     RestorePoint,
     RestoreRequest,
     Selection,
-    as_json,
-    from_json,
 )
 from ottla.core.config_spec import shown
-from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.incremental_alter_configs_response import (
-    AlterConfigsResourceResponse,
     IncrementalAlterConfigsResponse,
 )
 from storage.time_slicing import Work, paced
@@ -42,10 +38,6 @@ if TYPE_CHECKING:
     from broker.archive.service import Archive
     from ottla.protocol.messages.incremental_alter_configs_request import AlterConfigsResource
 
-T = TypeVar("T")
-
-TEXT_CHARACTERS_MAX: Final = 32_767
-"""The limit of a string in Kafka's protocol. A result has only ASCII characters."""
 CATCH_UP_MS: Final = 10_000
 _READS: Final = (Action.STATUS, Action.PROGRESS, Action.LIST)
 _CREATE: Final = Access(Operation.CREATE, ResourceType.TOPIC, or_cluster=Operation.CREATE)
@@ -55,29 +47,7 @@ async def call_archive(
     services: BrokerServices, session: Session, resource: AlterConfigsResource, validate_only: bool
 ) -> IncrementalAlterConfigsResponse:
     """KAFKA_STORAGE_ERROR if the store fails, or has a damaged object."""
-    code = ErrorCode.NONE
-    try:
-        result = await _call(services, session, resource, validate_only)
-        text = await Work(partial(_encoded, result))
-    except ProtocolError as error:
-        code, text = error.code, error.message or ""
-    except OttlaError as error:
-        code, text = ErrorCode.KAFKA_STORAGE_ERROR, str(error)
-    return IncrementalAlterConfigsResponse(
-        responses=[
-            AlterConfigsResourceResponse(
-                int(code),
-                text[start : start + TEXT_CHARACTERS_MAX],
-                resource.resource_type,
-                resource.resource_name,
-            )
-            for start in range(0, len(text) or 1, TEXT_CHARACTERS_MAX)
-        ]
-    )
-
-
-def _encoded(result: object) -> str:
-    return "".join(paced(json.JSONEncoder(default=as_json).iterencode(result)))
+    return await respond(resource, _call(services, session, resource, validate_only))
 
 
 async def _call(
@@ -85,7 +55,7 @@ async def _call(
 ) -> object:
     name = resource.resource_name.removeprefix(ARCHIVE)
     operation = Operation.DESCRIBE if name in _READS else Operation.ALTER
-    _check(services, session, Access(operation, ResourceType.CLUSTER), CLUSTER_NAME)
+    check_right(services, session, Access(operation, ResourceType.CLUSTER), CLUSTER_NAME)
     if name not in tuple(Action):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"an archive has no action '{shown(name)}'")
     action, archive = Action(name), services.archive
@@ -99,7 +69,11 @@ async def _call(
         check_level(services.metadata.state)
     from broker.archive import reports
 
-    selection = _arguments(Selection, resource) if action is not Action.RESTORE else Selection()
+    selection = (
+        arguments_of(Selection, resource, ARGUMENTS)
+        if action is not Action.RESTORE
+        else Selection()
+    )
     match action:
         case Action.STATUS:
             timestamp_ms = services.clock.timestamp_ms()
@@ -123,12 +97,12 @@ async def _call(
         case Action.RELEASE:
             return await _release(services, selection.topics, is_trial)
         case Action.RESTORE:
-            request = _arguments(RestoreRequest, resource)
+            request = arguments_of(RestoreRequest, resource, ARGUMENTS)
             if request.topic is not None:
-                _check(services, session, _CREATE, request.new_name or request.topic)
+                check_right(services, session, _CREATE, request.new_name or request.topic)
                 if request.new_name not in (None, request.topic):
                     read = Access(Operation.READ, ResourceType.TOPIC)
-                    _check(services, session, read, request.topic)
+                    check_right(services, session, read, request.topic)
             is_dry_run = is_trial or request.is_dry_run
             request = replace(
                 request,
@@ -139,27 +113,6 @@ async def _call(
             return await archive.restorer.restore(request)
         case _:
             assert_never(action)
-
-
-def _check(services: BrokerServices, session: Session, access: Access, name: str) -> None:
-    if not Permission(services.authorizer, session, access).covers(name):
-        is_topic = access.resource is ResourceType.TOPIC
-        raise ProtocolError(
-            REFUSAL_CODES[access.resource],
-            f"this needs the right {access.operation.name.title()} on "
-            + (f"topic '{shown(name)}'" if is_topic else "the cluster"),
-        )
-
-
-def _arguments(kind: type[T], resource: AlterConfigsResource) -> T:
-    values = [config.value for config in resource.configs[:2] if config.name == ARGUMENTS]
-    try:
-        if len(resource.configs) != 1 or not values or len(values[0] or "") > TEXT_CHARACTERS_MAX:
-            raise ValueError(f"expected one setting, of at most {TEXT_CHARACTERS_MAX} characters")
-        parsed: Any = json.loads(values[0] or "")
-        return from_json(kind, parsed)
-    except (ValueError, RecursionError, DecodeError) as error:
-        raise ProtocolError(ErrorCode.INVALID_REQUEST, f"{ARGUMENTS}: {error}") from None
 
 
 async def _named_point(archive: Archive, name: str) -> RestorePoint | None:

@@ -22,7 +22,8 @@ a backlog in an older segment, or if all of them have more than fits.
 
 Records that only the archive has are downloaded in the background. Until then their partition
 counts as one without new records, so it never delays the others. If the archive is slow or fails,
-the partition has the error REPLICA_NOT_AVAILABLE, which does not end the wait.
+the partition has the error REPLICA_NOT_AVAILABLE, which does not end the wait. The same holds for
+a damaged batch until it is repaired. Old records are checked just before the response is created.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from broker.api.discovery.endpoints import leader_hint, live_endpoint
 from broker.api.fetching.message_sets import BYTES_MAX, VERSION_MAX, MessageSet, message_set
@@ -56,10 +57,12 @@ from ottla.protocol.messages.fetch_response import (
     NodeEndpoint,
     PartitionData,
 )
+from storage.checking import PIECE_BYTES, checked, needs_check
 from storage.lookups import NotDownloaded, briefly, patiently
+from storage.memory import budget
 from storage.pace import TooLong, drain, start
 from storage.slices import MemorySlice
-from storage.time_slicing import paced, pause
+from storage.time_slicing import current_work, paced, pause
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
@@ -71,6 +74,9 @@ _GROUP: Final = 32
 _SMALL_SESSION_MAX: Final = 256
 _REMOTE_BYTES_MAX: Final = 8 << 20
 """Limits a response from its first downloaded records on, because they are copied into it."""
+_CHECK_MS_MAX: Final = 250
+_CHECKED_BYTES_MIN: Final = 8 << 20
+"""Once a check has reached both, the old records of further partitions wait for the next fetch."""
 _IN_MEMORY: Final = (MessageSet, MemorySlice)
 _FROM_FOLLOWERS: Final = 11
 """The first version that supports preferred read replicas (KIP-392)."""
@@ -98,13 +104,13 @@ def handle(
         )
     except ProtocolError as error:
         return FetchResponse(error_code=int(error.code))
-    fetch = Fetch(services, context, request, fetched)
+    poll = Poll(Fetch(services, context, request, fetched))
     if context.api_version > VERSION_MAX:  # the usual fetch needs no `Work` of its own
         try:
-            return Poll(fetch).begin()
+            return poll.begin()
         except TooLong:
             pass
-    reply = start(Poll(fetch).begin)
+    reply = start(poll.begin)
     if not isinstance(reply, Coroutine):
         return reply
     # A lost connection cancels a future, but would let a coroutine wait for `max_wait_ms`.
@@ -277,7 +283,10 @@ class Fetch:
         found = read(requested.fetch_offset)
         if found is None or self._version > VERSION_MAX:
             return found
-        return message_set(found, requested.fetch_offset, self._version, read)
+        try:
+            return message_set(found, requested.fetch_offset, self._version, read)
+        except OSError as error:
+            partition.fail_reading(found, error)
 
     def _preferred_replica(self, partition: Partition, fetch_offset: int) -> int | None:
         """The replica from which the client should fetch instead, or None if there is none."""
@@ -332,6 +341,27 @@ class Fetch:
                 return True
             are_full &= read.backlog_bytes is not None
         return are_full
+
+    def check(self, reads: list[Read]) -> bool:
+        """Check the old records. Return False if an error has replaced some of them."""
+        old = [read for read in paced(reads) if read.records and needs_check(read.records)]
+        if not old:
+            return True
+        if current_work() is None and sum(read.size for read in old) > PIECE_BYTES // 4:
+            raise TooLong
+        clock, size, are_intact = self._services.clock, 0, True
+        ends_ms = clock.now_ms() + _CHECK_MS_MAX
+        for read in drain(old):
+            found, partition = cast("LogSlice", read.records), cast("Partition", read.partition)
+            if size >= _CHECKED_BYTES_MIN and clock.now_ms() >= ends_ms:
+                read.records, read.aborted = None, []
+                continue
+            size += found.size
+            try:
+                read.records = _checked(partition, found)
+            except ProtocolError as error:
+                read.records, read.aborted, read.error, are_intact = None, [], error, False
+        return are_intact
 
     def response(self, reads: list[Read]) -> FetchResponse:
         """The response, without the partitions that have nothing new for the session.
@@ -424,9 +454,18 @@ class Fetch:
             )
 
 
+def _checked(partition: Partition, found: LogSlice) -> LogSlice:
+    try:
+        return checked(found)
+    except OSError as error:
+        partition.fail_reading(found, error)
+
+
 def _left_after(records: LogSlice | MessageSet, left: int) -> int:
     """The bytes that a response has left after these records."""
-    return (min(left, _REMOTE_BYTES_MAX) if type(records) is MemorySlice else left) - records.size
+    if type(records) is MemorySlice:
+        left = min(left, _REMOTE_BYTES_MAX, budget.response_bytes_max)
+    return left - records.size
 
 
 def _requested(request: FetchRequest, by_id: bool) -> list[FetchedPartition]:

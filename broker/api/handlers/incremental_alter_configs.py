@@ -1,7 +1,8 @@
 """IncrementalAlterConfigs (key 44), versions 0–1: set or remove single settings, and change lists
 (KIP-339).
 
-Reserved names of brokers call the archive (archive.py), or change a user (accounts.py).
+Reserved names of brokers call the archive (archive.py) or the scrubber (scrub.py), or change a user
+(accounts.py).
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from broker.api.configs.resources import BROKER_TYPE, access_to_configs, check_a
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation
 from ottla.core.accounts import USERS
-from ottla.core.archive_names import ARCHIVE
+from ottla.core.archive_names import ARCHIVE, SCRUB
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -48,6 +49,11 @@ async def handle(
 
         only = request.resources[0]
         return await alter_account(services, context.session, only, request.validate_only)
+    if len(request.resources) == 1 and _is_reserved(request.resources[0], SCRUB):
+        from broker.api.handlers.scrub import call_scrubber
+
+        only = request.resources[0]
+        return await call_scrubber(services, context.session, only, request.validate_only)
     outcomes = await alter(
         services.controller,
         GroupBounds(services.settings),

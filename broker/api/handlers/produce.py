@@ -59,7 +59,7 @@ from ottla.record.batch import (
     read_header,
 )
 from storage.message_rules import Prepared, needs_preparing, prepare
-from storage.pace import AT_ONCE, SLICED, Pace, TooLong, start, wait
+from storage.pace import SLICED, Pace, TooLong, start, wait
 from storage.time_slicing import paced
 
 if TYPE_CHECKING:
@@ -80,12 +80,9 @@ def handle(
         except TooLong:
             pass
     session = context.session
-    # With acks=0 the client may close at any time, and the TLS transport then discards the requests
-    # that wait behind this one.
-    pace = AT_ONCE if request.acks == 0 and session.uses_tls else SLICED
     known = services.metadata.state.topics
     unknown_ids = {topic.topic_id for topic in paced(topics) if topic.topic_id not in known}
-    reply = start(partial(_produce, services, context, request, pace, unknown_ids))
+    reply = start(partial(_produce, services, context, request, SLICED, unknown_ids))
     if not isinstance(reply, Coroutine):
         return reply
     session.busy = asyncio.get_running_loop().create_future()
@@ -120,7 +117,7 @@ def _produce(
     replicas = services.replicas
     transactional_id = request.transactional_id
     by_id = version >= 13
-    may_wait = pace is not AT_ONCE
+    may_wait = True
     pending = PendingAcks(services, version, acks)
     failed: list[tuple[str | bytes, PartitionProduceResponse]] = []
     topics = []

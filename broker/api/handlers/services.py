@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from broker.coordinators.transactions.marker_writer import MarkerWriter
     from broker.coordinators.transactions.producer_limit import ProducerLimit
     from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
+    from broker.repair.service import RepairService
     from broker.replication.manager import ReplicaManager
     from broker.replication.remote_ends import RemoteEnds
     from broker.schemas.follower import SchemaFollower
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
     from broker.shares.state.share_coordinator import ShareCoordinator
     from controller.settings import ControllerSettings
     from ottla.core.clock import Clock
+    from storage.scrubbing.scrubber import Scrubber
 
 
 class BrokerSettings(Protocol):
@@ -109,6 +111,8 @@ class BrokerServices:
     registry_address: Callable[[], dict[str, str]] = dict
     """Returns the entries of ottla/core/registry_address.py."""
     archive: Archive | None = None
+    repair: RepairService | None = None
+    scrubber: Scrubber | None = None
     schemas: Callable[[], SchemaFollower] | None = None
     """Loads the schema registry's state at the first call. The gateway sets it."""
     metadata_responses: MetadataResponses = field(default_factory=MetadataResponses)

@@ -19,6 +19,7 @@ from typing import Any, Final, Protocol
 
 from broker.api.network.client_log import ClientLog
 from broker.api.network.proxy_protocol import Network, is_trusted, read_client, refuse_header
+from broker.common import tls_transport
 from broker.common.addresses import Address
 from broker.common.fair_share import Holders
 from broker.common.listening import Backlog
@@ -182,12 +183,9 @@ class Acceptor:
                         await refuse_header(client)
                     seconds_left = max(deadline - loop.time(), 0.001)
                 undo.pop_all()
-            await loop.connect_accepted_socket(
-                partial(self._make_protocol, where),
-                client,
-                ssl=None if self._context is None else self._context(),
-                ssl_handshake_timeout=None if self._context is None else seconds_left,
-            )
+            context = None if self._context is None else self._context()
+            make_protocol = partial(self._make_protocol, where)
+            await tls_transport.accept(make_protocol, client, context, seconds_left)
         except DecodeError as error:
             self._warn(where, f"refused: {error}")
         except (ssl.SSLError, ssl.CertificateError) as error:

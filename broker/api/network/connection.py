@@ -33,6 +33,7 @@ from struct import Struct
 from typing import Any, Final, Protocol, cast
 
 from broker.api.handlers.spec import CloseConnection
+from broker.api.network import socket_buffers
 from broker.api.network.client_log import ClientLog
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.exchange import Exchange
@@ -44,6 +45,7 @@ from broker.api.network.framing import (
 )
 from broker.api.network.limits import BufferPool, Mute, NetworkLimits, NodeAccount, OwnerAccount
 from broker.api.network.transfer import Outbox
+from broker.api.network.unsent import UnsentResponses
 from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.authentication import Authentication, SaslListener, State
 from broker.api.security.session import Session
@@ -53,6 +55,7 @@ from broker.common.peers import end_when_revoked
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import DecodeError
 from ottla.protocol.api import ApiKey
+from storage.memory import MIB, UNLIMITED, budget
 from storage.time_slicing import TURN_MS, current_work
 
 logger = logging.getLogger(__name__)
@@ -62,7 +65,11 @@ _TOKEN_REQUEST: Final = Struct(">hhihi")
 """The header of SaslAuthenticate 0 without a client id, and the length of its token."""
 _FLUSH_BYTES: Final = 256 * 1024
 """When the encoded responses of a round reach this size, they are passed to the outbox."""
-
+_PRODUCE: Final = _API_KEY.pack(ApiKey.PRODUCE)
+_DECODED_TIMES: Final = 32
+_DECODED_BYTES_MAX: Final = 32 * MIB
+"""The objects of a request without records, and of its response, are larger than its frame."""
+_SLOT_BYTES: Final = 2 * 1024
 
 _LAST_RESPONSE_MS: Final = 100
 """The time between the response to a failed authentication and the end of the connection. Some
@@ -84,6 +91,8 @@ class Host(Protocol):
     def pool(self) -> BufferPool: ...
     @property
     def account(self) -> NodeAccount: ...
+    @property
+    def unsent(self) -> UnsentResponses: ...
     @property
     def guests(self) -> NodeAccount:
         """The account of clients that have not authenticated."""
@@ -157,7 +166,6 @@ class Connection(asyncio.BufferedProtocol):
         self._account = host.account.of("")  # until the client is known
         self._large_account = self._account
         self._received_bytes = 0  # since the connection last let the others run
-        self._may_yield = True
         self._is_reading = True
         self._is_serving = False  # a write inside a round may call `_serve` again
         self._is_queued_for_capacity = False
@@ -193,7 +201,7 @@ class Connection(asyncio.BufferedProtocol):
             self._loop,
             transport,
             self._host.executor,
-            on_drained=self._resume,
+            on_drained=self._on_sent,
             on_failure=self._on_send_failure,
         )
         if self._principal_rules is not None and not self._is_ending:
@@ -247,7 +255,7 @@ class Connection(asyncio.BufferedProtocol):
         if self._received_bytes >= TURN_BYTES:
             # The loop would read a fast peer up to 32 times in a row.
             self._received_bytes = 0
-            if self._is_reading and self._may_yield:
+            if self._is_reading:
                 self._set_reading(False)
                 self._loop.call_soon(self._resume)
 
@@ -273,6 +281,8 @@ class Connection(asyncio.BufferedProtocol):
         self._transport = None
         if self._outbox is not None:
             self._outbox.close()
+            self._outbox = None  # frees the transport without a garbage collection
+            self._host.unsent.note(self, 0)
         self._discard_frames()
         self._drop_slots()
         self._session.close()
@@ -298,6 +308,30 @@ class Connection(asyncio.BufferedProtocol):
     @property
     def has_partial_frame(self) -> bool:
         return self._frames.pending_bytes > 0
+
+    def memory_bytes(self) -> int:
+        """About what its requests and responses occupy, in this process and in the kernel."""
+        if self._transport is None or self._outbox is None or self._transport.is_closing():
+            return 0
+        return (
+            max(self._large_bytes, self._frames.pending_bytes)
+            + self._slot_bytes
+            + len(self._slots) * _SLOT_BYTES
+            + self._outbox.held_bytes
+            + socket_buffers.queued_bytes(self._transport)
+        )
+
+    def limit_socket_buffers(self) -> None:
+        if self._transport is not None:
+            socket_buffers.fix_size(self._transport)
+
+    def shed(self, reason: str) -> None:
+        """Close at once, to free memory."""
+        if self._transport is not None and self._outbox is not None:
+            self._log(f"closed: {reason}")
+            self._outbox.close()
+            socket_buffers.discard_at_close(self._transport)
+            self.abort()
 
     def maybe_expire(self, now_ms: int) -> None:
         """Close the connection if the client's credential has expired.
@@ -397,8 +431,7 @@ class Connection(asyncio.BufferedProtocol):
                     return
                 if exchange.throttle_ms:
                     self._mute.extend(exchange.throttle_ms)
-                has_response = exchange.is_done
-                if has_response and not self._slots:
+                if exchange.is_done and not self._slots:
                     if exchange.reply is not None:
                         out = self._append_response(exchange, out)
                 else:
@@ -409,11 +442,6 @@ class Connection(asyncio.BufferedProtocol):
                 if self._is_reading and self._sasl is None and frames.release_if_served():
                     self._flush(out)  # the usual end of a round; the next read checks the limits
                     return
-                if has_response and exchange.reply is None and self._session.uses_tls:
-                    # With acks=0 the peer may close at any time. The TLS transport then discards
-                    # what it has not delivered, even while reading is paused.
-                    self._may_yield = False
-                    continue
                 now_ms = self._host.clock.now_ms()
                 ends_ms = ends_ms or now_ms + TURN_MS
                 if now_ms >= ends_ms:
@@ -465,6 +493,7 @@ class Connection(asyncio.BufferedProtocol):
         if parts is not None:
             if self._outbox is not None:
                 self._outbox.write_parts(parts)
+                self._note_unsent()
             return bytearray()
         if len(out) >= _FLUSH_BYTES:
             self._flush(out)
@@ -472,8 +501,18 @@ class Connection(asyncio.BufferedProtocol):
         return out
 
     def _flush(self, out: bytearray) -> None:
-        if out and self._outbox is not None:
-            self._outbox.write(out)
+        if out and (outbox := self._outbox) is not None:
+            outbox.write(out)
+            if not outbox.is_empty:
+                self._note_unsent()
+
+    def _note_unsent(self, *, has_sent: bool = False) -> None:
+        if self._outbox is not None:
+            self._host.unsent.note(self, self._outbox.held_bytes, has_sent=has_sent)
+
+    def _on_sent(self) -> None:
+        self._note_unsent(has_sent=True)
+        self._resume()
 
     def _has_capacity(self) -> bool:
         """Whether one more request may be served. If not, `_resume` is called when it may."""
@@ -527,14 +566,23 @@ class Connection(asyncio.BufferedProtocol):
         wanted = frames.bytes_wanted()
         if wanted:
             account = self._host.guests.of(self._session.host) if self._is_guest else self._account
-            if not account.maybe_take_bytes(wanted):
+            counted = wanted if budget.limit_bytes == UNLIMITED else self._memory_for(wanted)
+            if not account.maybe_take_bytes(counted):
                 self._queue_for_capacity(account)
                 return False
-            self._large_bytes, self._large_account = wanted, account
+            self._large_bytes, self._large_account = counted, account
             frames.grow(wanted)
         elif frames.settle():
             self._give_large_bytes()
         return True
+
+    def _memory_for(self, frame_bytes: int) -> int:
+        """What the frame in progress will occupy. CloseConnection if too little memory is free."""
+        if budget.within_free(frame_bytes) < frame_bytes:
+            raise CloseConnection("the broker has too little free memory for so large a request")
+        if self._is_guest or self._frames.starts_with(_PRODUCE):
+            return frame_bytes
+        return frame_bytes + min(frame_bytes * _DECODED_TIMES, _DECODED_BYTES_MAX)
 
     def _discard_frames(self) -> None:
         self._frames.release(is_borrowed=self._session.busy is not None)
@@ -619,7 +667,7 @@ class Connection(asyncio.BufferedProtocol):
         slots = self._slots
         out = bytearray()
         try:
-            while slots and slots[0].is_done:
+            while slots and slots[0].is_done and not self._transport.is_closing():
                 exchange = slots.popleft()
                 self._slot_bytes -= exchange.request_bytes
                 exchange.account.leave(exchange.request_bytes)

@@ -18,7 +18,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import Final
 
-from broker.api.network.limits import POOLED_BUFFER_BYTES, BufferPool
+from broker.api.network.limits import BufferPool
 from broker.api.network.proxy_protocol import UNEXPECTED_HEADER, is_header
 from ottla.core.errors import DecodeError
 from storage.buffers import SingleUseBuffer
@@ -62,13 +62,15 @@ class FrameBuffer:
         """The buffer to which the positions of frames refer."""
 
     def writable(self) -> memoryview:
-        """Free space, from 1 to `read_bytes_max` bytes. Call `received` before the next call."""
+        """Free space, from 1 to `read_bytes_max` bytes. Fill it and call `received` at once."""
         if self.view is _NOTHING:
-            self.view = self._pool.take()
+            return self._pool.peek()
         return self.view[self._end : self._end + self.read_bytes_max] if self._end else self.view
 
     def received(self, count: int) -> bool:
         """Return whether `writable()` had space for more."""
+        if self.view is _NOTHING:
+            self.view = self._pool.take()
         self._end += count
         return count < self.read_bytes_max and self._end < len(self.view)
 
@@ -109,7 +111,12 @@ class FrameBuffer:
             return 0
         (size,) = _SIZE.unpack_from(self.view, self._start)
         total: int = SIZE_BYTES + size
-        return total if total > POOLED_BUFFER_BYTES else 0
+        return total if total > len(self.view) else 0
+
+    def starts_with(self, content: bytes) -> bool:
+        """Whether the frame in progress begins with these bytes, as far as it has arrived."""
+        start = self._start + SIZE_BYTES
+        return content.startswith(self.view[start : min(start + len(content), self._end)])
 
     def grow(self, total: int) -> None:
         """Move the frame in progress to a buffer of `total` bytes, the result of `bytes_wanted`."""
@@ -146,8 +153,8 @@ class FrameBuffer:
         if self._large:
             freed = len(self.view)
             self._large = False
-        elif not is_borrowed:
-            self._pool.give(self.view)
+        else:
+            self._pool.give(self.view, is_borrowed=is_borrowed)
         self.view = _NOTHING
         self._start = self._end = 0
         return freed

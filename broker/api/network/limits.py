@@ -30,6 +30,7 @@ from ottla.core.broker_configs import (
     limits_by_host,
 )
 from ottla.core.errors import ConfigError
+from storage.memory import UNLIMITED
 from storage.setting_fields import run_time_setting, setting
 
 logger = logging.getLogger(__name__)
@@ -37,6 +38,8 @@ logger = logging.getLogger(__name__)
 POOLED_BUFFER_BYTES: Final = 128 * 1024
 """The size of a pooled receive buffer. It takes five requests with Java's default batch in one
 read. A larger frame gets a buffer of exactly its size."""
+SMALL_BUFFER_BYTES: Final = 4 * 1024
+"""The size of a receive buffer while all pooled ones are in use. Small requests never wait."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,19 +105,34 @@ class BufferPool:
     """Receive buffers of one size. The buffer that was returned last is used next: it is most
     likely still in the CPU's cache."""
 
-    __slots__ = ("_free", "_free_max")
+    __slots__ = ("_free", "_free_max", "used", "used_max")
 
     def __init__(self, free_max: int) -> None:
         self._free: list[memoryview] = []
         self._free_max = free_max
+        self.used = 0
+        self.used_max = UNLIMITED
+        """With so many buffers in use, the next ones have only SMALL_BUFFER_BYTES."""
+
+    def peek(self) -> memoryview:
+        """The buffer that `take` returns next. A read that finds nothing then keeps none."""
+        free = self._free
+        size = POOLED_BUFFER_BYTES if self.used < self.used_max else SMALL_BUFFER_BYTES
+        if not free or len(free[-1]) != size:
+            free[-1:] = [memoryview(bytearray(size))]
+        return free[-1]
 
     def take(self) -> memoryview:
-        """A writable view of POOLED_BUFFER_BYTES arbitrary bytes, the caller's until `give`."""
-        return self._free.pop() if self._free else memoryview(bytearray(POOLED_BUFFER_BYTES))
+        """A writable view of arbitrary bytes, the caller's until `give`."""
+        if not self._free:
+            self.peek()
+        self.used += 1
+        return self._free.pop()
 
-    def give(self, buffer: memoryview) -> None:
-        """Return a buffer of `take` to the pool. No slice of it may still be in use."""
-        if len(self._free) < self._free_max:
+    def give(self, buffer: memoryview, *, is_borrowed: bool = False) -> None:
+        """Return a buffer of `take`. `is_borrowed`: a slice of it is still in use."""
+        self.used -= 1
+        if len(self._free) < self._free_max and not is_borrowed:
             self._free.append(buffer)
 
     @property
@@ -141,6 +159,11 @@ class NodeAccount:
         """How often a connection found no capacity."""
         self._waiting: deque[Callable[[], None]] = deque()
         self._owners: WeakValueDictionary[str, OwnerAccount] = WeakValueDictionary()
+
+    def resize(self, bytes_max: int) -> None:
+        before, self.bytes_max = self.bytes_max, bytes_max
+        if bytes_max > before:
+            self._wake()
 
     def of(self, owner: str) -> OwnerAccount:
         """The part of one user or address. It exists while somebody refers to it."""
@@ -193,7 +216,7 @@ class NodeAccount:
 
 ASSURED_PART: Final = 128
 """Each owner can use this fraction of the node's limits, whatever the others use. By default, that
-is 512 requests and 2 MiB."""
+is 512 requests and 2 MiB. All owners together may exceed the limit of bytes by half."""
 
 
 class OwnerAccount:
@@ -254,6 +277,7 @@ class OwnerAccount:
         return (
             self._requests < self._node.requests_max // ASSURED_PART
             and self._bytes + count < self._node.bytes_max // ASSURED_PART
+            and 2 * self._node.bytes < 3 * self._node.bytes_max
         )
 
     def _exceeds_share(self, count: int) -> bool:

@@ -18,12 +18,14 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from broker.api.network import socket_buffers
 from broker.api.network.acceptor import Acceptor, Handshake
 from broker.api.network.client_log import ClientLog
 from broker.api.network.connection import Connection
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.limits import (
     CONNECTIONS_ASSURED,
+    POOLED_BUFFER_BYTES,
     AddressLimits,
     BufferPool,
     Descriptors,
@@ -33,6 +35,7 @@ from broker.api.network.limits import (
 from broker.api.network.pending import contained
 from broker.api.network.places import Places
 from broker.api.network.proxy_protocol import Network
+from broker.api.network.unsent import UnsentResponses
 from broker.api.security.principal_rules import KEEP_NAMES, PrincipalRules
 from broker.api.security.sasl.authentication import SaslListener
 from broker.api.security.session import Session
@@ -42,6 +45,8 @@ from controller.tasks import start_in
 from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError
 from ottla.core.problems import Problem, ProblemKind
+from storage.memory import REPORTED_MS, Use, budget
+from storage.time_slicing import for_each
 
 logger = logging.getLogger(__name__)
 
@@ -49,6 +54,11 @@ _READ_AHEAD_THREADS: Final = 4
 _SWEEP_MS_MAX: Final = 5_000
 _SHORTAGE_MS: Final = 3_000
 """How long a refusal for lack of descriptors is reported as a problem."""
+CONNECTION_BYTES: Final = 80 * 1024
+"""An idle connection with TLS."""
+_FEW_CONNECTIONS: Final = 256
+"""So many are accepted even while memory is short."""
+_SHED_BYTES_MIN: Final = 64 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +95,8 @@ class Server:
         self._descriptors = descriptors or Descriptors()
         self._last_shortage: tuple[int, str] | None = None
         """When a connection was last refused for lack of descriptors, and why."""
+        self._crowded_ms: int | None = None
+        """When a new connection last found no memory."""
         self.dispatcher = dispatcher
         self.pool = BufferPool(self.limits.pooled_buffers_max)
         self.account = NodeAccount(self.limits.node_requests_max, self.limits.node_bytes_max)
@@ -117,6 +129,8 @@ class Server:
         self._drain_ms = self.limits.drain_ms_max
         self.ports: dict[str, int] = {}
         """The port of each bound listener, by its name."""
+        self.unsent = UnsentResponses(budget)
+        self.fit_to_memory()
 
     @property
     def accepted(self) -> int:
@@ -158,6 +172,14 @@ class Server:
 
     def problems(self) -> Iterator[Problem]:
         """The bad states of the client listeners."""
+        if self._crowded_ms is not None and self.clock.now_ms() - self._crowded_ms < REPORTED_MS:
+            yield Problem(
+                ProblemKind.MEMORY_SHORT,
+                "the broker has no memory for more connections, so new ones replace old ones of "
+                "the client that has most",
+                "raise the memory limit, add brokers, or limit connections with 'ottla config set "
+                "max.connections.per.ip=N --all-brokers'",
+            )
         shortage = self._shortage()
         if shortage is None and self._last_shortage is not None:
             refused_ms, reason = self._last_shortage
@@ -185,6 +207,31 @@ class Server:
             connections_per_address_max=limits.connections_per_address_max,
             connections_by_host=limits.connections_by_host,
         )
+
+    def fit_to_memory(self) -> None:
+        """Follow the node's memory limit, and what is free of it."""
+        self.pool.used_max = budget.count_for(Use.RECEIVE_BUFFERS, POOLED_BUFFER_BYTES)
+        self.account.resize(budget.within_free(self.limits.node_bytes_max))
+        self.unsent.bytes_max = budget.within_free(budget.bytes_for(Use.RESPONSES))
+
+    async def shed(self, wanted_bytes: int) -> int:
+        """Close the connections that occupy most memory. Return how much they had."""
+        sizes: dict[Connection, int] = {}
+        freed_bytes = 0
+
+        def measure(connection: Connection) -> None:
+            if (size := connection.memory_bytes()) >= _SHED_BYTES_MIN:
+                sizes[connection] = size
+
+        def close(connection: Connection) -> None:
+            nonlocal freed_bytes
+            if freed_bytes < wanted_bytes:
+                freed_bytes += sizes[connection]
+                connection.shed("memory is short, and this connection is among those that use most")
+
+        await for_each(tuple(self._connections), measure)
+        await for_each(sorted(sizes, key=sizes.__getitem__, reverse=True), close)
+        return freed_bytes
 
     async def start(self) -> None:
         """Bind all listeners. If one cannot be bound, raise ConfigError and leave none bound."""
@@ -249,6 +296,8 @@ class Server:
         self._by_address[address] += 1
         self._places.add_guest(connection, address)
         self._open.add_guest(connection, address)
+        if len(self._connections) > budget.count_for(Use.SOCKETS, socket_buffers.GROWN_BYTES):
+            connection.limit_socket_buffers()
         delay_ms = self.connection_delay_ms(address)
         if delay_ms:
             self.refused += 1
@@ -263,9 +312,16 @@ class Server:
             most, setting = self.limits.connections_per_address_max, "max.connections.per.ip"
         if self._by_address[address] >= most:
             return f"{most} connections from this address are open ({setting})"
-        is_full = len(self._connections) - len(self._displaced) >= self.limits.connections_max
-        if is_full and not self._displace(self._open.make_room(address)):
-            return f"{self.limits.connections_max} connections are open (max.connections)"
+        count = len(self._connections) - len(self._displaced)
+        fitting = 0 if budget.is_short else budget.count_for(Use.CONNECTIONS, CONNECTION_BYTES)
+        if count >= self.limits.connections_max:
+            if not self._displace(self._open.make_room(address)):
+                return f"{self.limits.connections_max} connections are open (max.connections)"
+        elif count >= max(fitting, _FEW_CONNECTIONS):
+            self._crowded_ms = self.clock.now_ms()
+            # Whatever its address: an operator may work on the machine that has most connections.
+            if not self._displace(self._open.make_room("")):
+                return "the broker has no memory for more connections"
         return None
 
     def assign(self, connection: Connection, owner: str) -> None:
@@ -350,7 +406,9 @@ class Server:
                 listener.ssl_context,
                 listener.name,
                 backlog=self.limits.backlog,
-                handshakes_max=self.limits.connections_max,
+                handshakes_max=budget.count_for(
+                    Use.CONNECTIONS, 4 * CONNECTION_BYTES, self.limits.connections_max
+                ),
                 descriptors=self,
                 proxies=listener.proxies,
                 start_task=self.start_task,

@@ -13,19 +13,29 @@ other bytes.
 Sendfile would block the event loop while it reads from the disk. So the outbox first checks whether
 all of a chunk is in the page cache. If it is not, a small pool of threads reads the chunk ahead,
 and the outbox continues when that is done.
+
+A slice of a log arrives here just appended or just checked (storage/checking.py). If the peer is so
+slow that this no longer holds, the outbox checks the rest again and sends the checked copies. At
+damage it closes the connection, so that the client discards the response and fetches again.
 """
 
 from __future__ import annotations
 
 import asyncio
+import copy
 import os
 import socket
 from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
-from typing import Final, Protocol, TypeAlias, runtime_checkable
+from functools import partial
+from typing import Final, Protocol, TypeAlias, cast, runtime_checkable
+from weakref import WeakValueDictionary
 
 from ottla.core.operating_system import HAS_SENDFILE, SEND_MORE, send_file
+from storage.checking import CheckedSlice, SliceCheck, needs_check
+from storage.memory import budget
+from storage.slices import LogSlice
 from storage.vfs import is_cached, read_if_cached
 
 CHUNK_BYTES: Final = 1024 * 1024
@@ -34,6 +44,10 @@ lets other connections run."""
 TLS_CHUNK_BYTES: Final = 256 * 1024
 INLINE_BYTES: Final = 16 * 1024
 """A cached slice up to this size is copied into the response, which saves a system call."""
+READS_MAX: Final = 8
+_reads: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Semaphore]] = (
+    WeakValueDictionary()
+)
 
 
 @runtime_checkable
@@ -53,12 +67,13 @@ Part: TypeAlias = "bytes | bytearray | memoryview | FileSlice"
 class _Sending:
     """How far a slice has been sent, and how far it has been found in the page cache."""
 
-    __slots__ = ("cached", "sent", "source")
+    __slots__ = ("cached", "check", "sent", "source")
 
     def __init__(self, source: FileSlice) -> None:
         self.source = source
         self.sent = 0
         self.cached = 0
+        self.check: SliceCheck | None = None
 
 
 class Outbox:
@@ -75,6 +90,7 @@ class Outbox:
         "_closed",
         "_duplicate",
         "_executor",
+        "_file_bytes",
         "_loop",
         "_on_drained",
         "_on_failure",
@@ -101,6 +117,7 @@ class Outbox:
         self._on_failure = on_failure
         self._queue: deque[bytes | bytearray | memoryview | _Sending] = deque()
         self._queued_bytes = 0
+        self._file_bytes = 0  # the part of them that is in slices
         self._blocked = False  # the transport holds bytes that the socket has not accepted
         self._busy = False  # a slice waits for its socket, its read-ahead or its next turn
         self._watching = False
@@ -118,6 +135,11 @@ class Outbox:
         if not self._blocked:
             return self._queued_bytes
         return self._queued_bytes + self._transport.get_write_buffer_size()
+
+    @property
+    def held_bytes(self) -> int:
+        """The unsent bytes that are in memory."""
+        return self.unsent_bytes - self._file_bytes
 
     @property
     def is_empty(self) -> bool:
@@ -146,6 +168,7 @@ class Outbox:
             elif part.size:
                 self._queue.append(_Sending(part))
                 self._queued_bytes += part.size
+                self._file_bytes += part.size
         self._drain()
 
     def pause(self) -> None:
@@ -160,7 +183,7 @@ class Outbox:
         """Discard unsent data, and close the duplicated descriptor."""
         self._closed = True
         self._queue.clear()
-        self._queued_bytes = 0
+        self._queued_bytes = self._file_bytes = 0
         if self._duplicate is not None:
             self._unwatch()
             self._duplicate.close()
@@ -223,19 +246,24 @@ class Outbox:
         source = sending.source
         left = source.size - sending.sent
         try:
+            if sending.check is not None or needs_check(source):
+                return self._check_again(sending)
             descriptor = source.fileno()
             position = source.position + sending.sent
             count = sending.cached - sending.sent
             if not count:
                 count = min(left, self._chunk_bytes)
                 sending.cached += count
-                if not is_cached(descriptor, position, count):
+                if isinstance(source, CheckedSlice):
+                    if not (source.is_cached or is_cached(descriptor, position, count)):
+                        return self._check_again(sending)
+                elif not is_cached(descriptor, position, count):
                     self._read_ahead(descriptor, position, count)
                     return 0
             if self._sendfile:
                 sent = send_file(self._socket(), descriptor, position, count)
             else:
-                data = os.pread(descriptor, count, position)
+                data = os.pread(descriptor, min(count, budget.response_bytes_max), position)
                 sent = len(data)
                 self._transport.write(data)
         except (BlockingIOError, InterruptedError):
@@ -249,10 +277,54 @@ class Outbox:
             self._fail("sending records failed: the log segment was cut short")
             return 0
         sending.sent += sent
+        self._file_bytes -= sent
         self._queued_bytes -= sent
         if sending.sent == source.size and self._queue:
             self._queue.popleft()
         return sent
+
+    def _check_again(self, sending: _Sending) -> int:
+        """Check one piece, and queue its unsent bytes. Return what that counts for in this turn."""
+        sending.check = sending.check or SliceCheck(cast(LogSlice, sending.source))
+        check = copy.copy(sending.check)
+        if (batches := check.add_cached()) is not None:
+            self._queue_checked(sending, check, batches)
+        else:
+            self._busy = True
+            reading = self._loop.create_task(self._read_checked(check))
+            reading.add_done_callback(partial(self._on_checked, sending, check))
+        return self._chunk_bytes // 2
+
+    async def _read_checked(self, check: SliceCheck) -> memoryview:
+        """During a long turn, the threads would otherwise read a batch for every connection."""
+        async with _reads.setdefault(self._loop, asyncio.Semaphore(READS_MAX)):
+            return await self._loop.run_in_executor(self._executor, check.add_read)
+
+    def _on_checked(
+        self, sending: _Sending, check: SliceCheck, reading: asyncio.Future[memoryview]
+    ) -> None:
+        error = "the broker stops" if reading.cancelled() else reading.exception()
+        if self._closed:
+            return
+        if error is not None:
+            self._fail(f"sending records failed: {error}")
+            return
+        self._queue_checked(sending, check, reading.result())
+        self._continue()
+
+    def _queue_checked(self, sending: _Sending, check: SliceCheck, batches: memoryview) -> None:
+        """While memory is short, a large batch is checked once for each of up to eight parts."""
+        size_max = max(budget.response_bytes_max, len(batches) // 8 + 1)
+        data = batches[sending.sent - check.checked_bytes + len(batches) :][:size_max]
+        sending.sent += len(data)
+        self._file_bytes -= len(data)
+        if sending.sent >= check.checked_bytes:
+            sending.check = check
+        if sending.sent == sending.source.size:
+            self._queue.popleft()
+        step = min(self._chunk_bytes, budget.response_bytes_max)  # each is freed when it is sent
+        for start in reversed(range(0, len(data), step)):
+            self._queue.appendleft(data[start : start + step].tobytes())
 
     def _socket(self) -> socket.socket:
         if self._duplicate is None:
@@ -295,7 +367,7 @@ class Outbox:
 def read_cached(source: FileSlice) -> bytes | None:
     """The bytes of a slice of up to INLINE_BYTES if they are in the page cache, else None."""
     size = source.size
-    if size > INLINE_BYTES:
+    if size > INLINE_BYTES or budget.response_bytes_max <= INLINE_BYTES or needs_check(source):
         return None
     try:
         data = read_if_cached(source.fileno(), source.position, size)

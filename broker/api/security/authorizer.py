@@ -25,6 +25,7 @@ from controller.state import AclAdded, AclRemoved
 from ottla.core.acls import SUPPORTED_OPERATIONS
 from ottla.core.authorization import AccessRules, ClientRules, Decision, Rule
 from ottla.core.errors import ErrorCode, ProtocolError
+from storage.memory import budget
 
 DECISIONS_MAX: Final = 100_000
 """How many decisions a broker remembers, in at most 50 MB. With one more it forgets all."""
@@ -94,6 +95,7 @@ class AclAuthorizer:
             cache.state.acls, super_users=frozenset(super_users), allow_if_no_acl=allow_if_no_acl
         )
         self._cache = cache
+        budget.when_short(self._forget)
         self._assigned = {
             one.principal: one.groups for one in cache.state.accounts.values() if one.groups
         }

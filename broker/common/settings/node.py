@@ -1,4 +1,4 @@
-"""The settings of the node as a whole: its identity, its process log and its web interface."""
+"""The settings of the node as a whole: its identity, memory, process log and web interface."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import re
 from dataclasses import dataclass, field
 
 from ottla.core.errors import ConfigError
+from storage.memory import MIB, UNLIMITED
 from storage.setting_fields import setting
 
 ROLES = ("broker", "controller")
@@ -54,6 +55,35 @@ class IdentitySettings:
     @property
     def is_controller(self) -> bool:
         return "controller" in self.process_roles
+
+
+@dataclass(frozen=True, slots=True)
+class MemorySettings:
+    """The memory of the node and its child processes."""
+
+    limit_bytes: int = setting(
+        "ottla.memory.limit.bytes",
+        0,
+        "The memory for this node and its child processes, without the page cache. With 0, "
+        "the limit of its container applies. A low limit also lowers the defaults of buffers.",
+        minimum=0,
+    )
+    nodes: int = 1
+    """How many nodes share the container."""
+
+    def __post_init__(self) -> None:
+        if 0 < self.limit_bytes < 128 * MIB:
+            raise ConfigError(
+                f"ottla.memory.limit.bytes must be 0 or at least 128MiB, not {self.limit_bytes}"
+            )
+
+    def node_bytes(self, container_bytes: int | None) -> int:
+        """The limit from which the bounds of this node's buffers follow."""
+        if self.limit_bytes:
+            return self.limit_bytes
+        return (
+            UNLIMITED if container_bytes is None else max(container_bytes // self.nodes, 64 * MIB)
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,7 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record, fit_a_record
 from broker.coordinators.runtime.internal_topic import TOPIC, InternalTopic, TopicCreator
-from broker.coordinators.runtime.machine import Turn
+from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from broker.coordinators.runtime.router import Router
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
@@ -48,6 +48,7 @@ from ottla.core.clock import Clock
 from ottla.core.deleted_topics import is_deleted_name
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
+from storage.memory import budget
 from storage.time_slicing import paced
 
 
@@ -171,7 +172,9 @@ class GroupCoordinator:
         texts += [request.client_id, request.protocol_type, *dict(request.protocols)]
         if not fit_a_record(texts):
             return _refused(ErrorCode.INVALID_REQUEST, "a name is longer than 32767 bytes")
-        return self._submit(request.group_id, lambda m, ticket, turn: m.join(request, ticket, turn))
+        return self._submit(
+            request.group_id, lambda m, ticket, turn: m.join(request, ticket, turn), may_create=True
+        )
 
     def sync(self, request: SyncRequest) -> asyncio.Future[SyncResult]:
         return self._submit(request.group_id, lambda m, ticket, turn: m.sync(request, ticket, turn))
@@ -187,7 +190,10 @@ class GroupCoordinator:
             request.check()
         except ProtocolError as error:
             return _refused(error.code, error.message or "")
-        return self._submit(request.group_id, lambda m, ticket, turn: m.ask(request, ticket, turn))
+        joins = getattr(request, "member_epoch", None) == 0
+        return self._submit(
+            request.group_id, lambda m, ticket, turn: m.ask(request, ticket, turn), may_create=joins
+        )
 
     def leave(self, request: LeaveRequest) -> asyncio.Future[list[ErrorCode]]:
         """Remove members. The result has a code for each."""
@@ -202,6 +208,7 @@ class GroupCoordinator:
         return self._submit(
             request.group_id,
             lambda m, ticket, turn: m.commit(request, ticket, turn),
+            may_create=True,
             may_be_empty=True,
         )
 
@@ -248,6 +255,7 @@ class GroupCoordinator:
             lambda m, ticket, turn: m.commit_in_transaction(
                 request, (producer_id, producer_epoch), ticket, turn
             ),
+            may_create=True,
         )
 
     # ---- tools
@@ -306,12 +314,14 @@ class GroupCoordinator:
         return None if partition is None else partition.index
 
     def _submit(
-        self, group_id: str, decide: Decide, *, may_be_empty: bool = False
+        self, group_id: str, decide: Decide, *, may_be_empty: bool = False, may_create: bool = False
     ) -> asyncio.Future[Any]:
         try:
             _check_group_id(group_id, may_be_empty=may_be_empty)
         except ProtocolError as error:
             return _refused(error.code, error.message or "")
+        if may_create and budget.is_short:
+            decide = _only_if_known(group_id, decide)
         return self._router.submit(group_id, proven(decide))
 
     # ---- changes of metadata and leadership
@@ -431,3 +441,12 @@ def _refused(code: ErrorCode, message: str) -> asyncio.Future[Any]:
     future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
     future.set_exception(ProtocolError(code, message))
     return future
+
+
+def _only_if_known(group_id: str, decide: Decide) -> Decide:
+    def run(machine: GroupMachine, ticket: Ticket, turn: Turn[Any]) -> None:
+        if not machine.has_group(group_id):
+            budget.check_growth("groups")
+        decide(machine, ticket, turn)
+
+    return run

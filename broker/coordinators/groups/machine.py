@@ -260,6 +260,9 @@ class GroupMachine:
         check_committer(group, request, turn.moment.now_ms, is_transactional=is_transactional)
         return append_offsets(request, turn, self._settings)
 
+    def has_group(self, group_id: str) -> bool:
+        return self._find(group_id) is not None
+
     def _find(self, group_id: str) -> Group | None:
         """Return a group, or None.
 

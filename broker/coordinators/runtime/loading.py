@@ -18,11 +18,14 @@ from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader, iter_headers, iter_records
 from ottla.record.control import ControlRecordType, control_record_type
+from storage.errors import DamagedBatch
 from storage.lookups import when_cached
 from storage.time_slicing import Work, paced
 
-READ_BYTES_MAX: Final = 262_144
+READ_BYTES_MAX: Final = 65_536
 """The most bytes of one read. A larger batch is read whole."""
+REPAIR_WAIT_MS: Final = 500
+"""After this wait for a repair, the load fails and is retried, so that other shards can load."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,8 +50,8 @@ async def replay_log(
     If the topic `is_compacted`, only the latest record of each key is replayed; see
     `LatestRecords` for `with_history`.
 
-    ProtocolError: the leadership changed, or the log cannot be read. DecodeError: the log is
-    damaged, or a newer release wrote it.
+    ProtocolError: the leadership changed, the log cannot be read, or a batch waits for its repair.
+    DecodeError: a record is invalid, or a newer release wrote it.
     """
     offset = partition.log_start_offset
     replay = _Replay(machine)
@@ -61,11 +64,14 @@ async def replay_log(
         )
         if batches is None:
             raise DecodeError(f"nothing to read at offset {offset} below the log end")
-        return batches.read()
+        try:
+            return batches.read()
+        except DamagedBatch as error:
+            partition.fail_reading(batches, error)
 
     while offset < partition.log_end_offset:
         before = offset
-        data = await when_cached(read)
+        data = await when_cached(read, REPAIR_WAIT_MS)
         offset = await Work(partial(latest.add if is_compacted else replay.batches, data, offset))
         if offset == before:
             raise DecodeError(f"the log does not continue after offset {offset}")

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final, Protocol
+from typing import Any, Final, NoReturn, Protocol
 
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -41,7 +41,7 @@ class AppendedBatch(Protocol):
 
 class BatchSlice(Protocol):
     def read(self) -> bytes:
-        """Whole record batches."""
+        """Whole record batches, checked. Raises DamagedBatch."""
         ...
 
 
@@ -97,6 +97,10 @@ class ReplicatedPartition(Protocol):
         to_log_end: bool = False,
     ) -> BatchSlice | None:
         """Return whole batches, beginning with the one that contains `offset`."""
+        ...
+
+    def fail_reading(self, found: Any, error: OSError) -> NoReturn:
+        """Raise the ProtocolError for a result of `read` that could not be read."""
         ...
 
 

@@ -29,6 +29,9 @@ logger = logging.getLogger(__name__)
 
 LOADS_MAX: Final = 4
 """Shards that load at once. More would not be faster on one core, but need more memory."""
+_WARNINGS_AT_FIRST: Final = 10
+_WARNING_EVERY: Final = 120
+"""Failed loads. A damaged batch can wait for days, and then leaves a line every ten minutes."""
 _FAR_MS: Final = 2**62
 
 
@@ -267,6 +270,8 @@ class CoordinatorRuntime(Generic[MachineT]):
         self.load_failures += 1
         wait_ms = shard.note_failure()
         self._wake.set()
+        if shard.failure_count > _WARNINGS_AT_FIRST and shard.failure_count % _WARNING_EVERY:
+            return
         logger.warning(
             "%s-%d, epoch %d: not loaded, next try in %d ms: %s",
             self.topic,

@@ -38,6 +38,7 @@ from broker.replication.interfaces import LeadershipChange
 from controller.state import PartitionMetadata
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
+from storage.memory import budget
 
 logger = logging.getLogger(__name__)
 
@@ -141,7 +142,13 @@ class TransactionCoordinator:
 
         def decide(fresh: int | None) -> _Decide:
             request = InitRequest(transactional_id, timeout_ms, expected, fresh)
-            return lambda m, ticket, turn: m.init(request, ticket, turn)
+
+            def init(machine: TransactionMachine, ticket: Ticket, turn: Turn[Any]) -> None:
+                if transactional_id not in machine.transactions:
+                    budget.check_growth("transactional ids")
+                machine.init(request, ticket, turn)
+
+            return init
 
         try:
             return await self._with_producer_id(transactional_id, decide)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.api.network.listener import Server
 from broker.coordinators.groups.positions import log_bounds
@@ -15,6 +15,7 @@ from broker.http.metrics.coordinators import (
     runtime_families,
     transaction_families,
 )
+from broker.http.metrics.damage import damage_families
 from broker.http.metrics.families import Family, LeftOut
 from broker.http.metrics.network import audit_families, network_families, telemetry_families
 from broker.http.metrics.replicas import (
@@ -51,6 +52,18 @@ def broker_families(
     yield from topic_families(broker.replicas, lambda: metadata.state, left_out)
     yield from replica_families(broker.replicas, left_out)
     yield from storage_families(logs, compaction)
+    yield GaugeMetricFamily(
+        "ottla_compaction_waiting_partitions",
+        "Led partitions that keep expired tombstones or markers for another replica.",
+        sum(bool(one.compaction.awaited_replicas()) for one in broker.replicas.partitions),
+    )
+    yield CounterMetricFamily(
+        "ottla_compaction_outdated_replicas",
+        "Replicas that were copied anew because they missed a tombstone or marker.",
+        broker.replicas.compaction.outdated_count,
+    )
+    if broker.services.scrubber is not None:
+        yield from damage_families(broker.services.scrubber, broker.repair)
     if broker.archive is not None:
         yield from archive_families(broker.archive)
     share_runtime, share_leader = broker.share_coordinator.runtime, broker.shares.opened

@@ -22,6 +22,7 @@ from broker.http.readiness import Readiness
 from ottla import __version__
 from ottla.core.operating_system import PROCESS_FOLDER
 from ottla.core.problems import ProblemKind
+from storage.memory import UNLIMITED, budget
 
 
 def node_families(node_id: int, readiness: Readiness, lag: LoopLag) -> Iterator[Family]:
@@ -46,6 +47,16 @@ def node_families(node_id: int, readiness: Readiness, lag: LoopLag) -> Iterator[
             labels=["kind"],
         ),
         [([kind.value], int(kind in kinds)) for kind in ProblemKind],
+    )
+    yield GaugeMetricFamily(
+        "ottla_memory_used_bytes",
+        "Memory of the node and its child processes, or of its container, without the page cache.",
+        budget.used_bytes,
+    )
+    yield GaugeMetricFamily(
+        "ottla_memory_limit_bytes",
+        "The limit of `ottla_memory_used_bytes`. 0: there is none.",
+        0 if budget.limit_bytes == UNLIMITED else budget.used_bytes + budget.free_bytes,
     )
     yield with_durations(
         HistogramMetricFamily(

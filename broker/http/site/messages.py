@@ -50,6 +50,8 @@ class Settings(Struct, tag=True):
     read_only: bool
     base_path: str = ""
     has_sign_on: bool = False
+    readers_bytes_max: int = 1 << 40
+    """The memory for all requests that read records."""
 
 
 class Request(Struct, tag=True):

@@ -35,6 +35,7 @@ from broker.http.site.views import UserView
 from broker.server.settings import NodeSettings
 from broker.server.settings.exposure import Exposure
 from ottla.core.clock import client_timestamp_ms
+from storage.memory import Use, budget
 
 if TYPE_CHECKING:
     from broker.http.site.sign_on import SignOn
@@ -83,7 +84,9 @@ class WebSite:
         self.history = History(gateway)
         # Browsers send a cookie to all ports of a host.
         self.cookie_name = f"ottla-{settings.cluster_id[:8]}"
-        self._bodies = Budget(ALL_BODIES_BYTES_MAX)
+        self._bodies = Budget(
+            max(budget.bytes_for(Use.HTTP_BODIES, ALL_BODIES_BYTES_MAX), BODY_BYTES_MAX)
+        )
         self._process = WebProcess(
             messages.Settings(
                 node_id=settings.node_id,
@@ -96,6 +99,7 @@ class WebSite:
                 read_only=settings.web.read_only,
                 base_path=self.base,
                 has_sign_on=self.sign_on is not None,
+                readers_bytes_max=budget.bytes_for(Use.HTTP_READERS),
             )
         )
         self._registry = RegistryRelay(gateway, self._process, exposure.listener_name)

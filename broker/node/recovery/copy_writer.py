@@ -15,9 +15,11 @@ from broker.control.metadata_cache import MetadataCache
 from broker.node.recovery.metadata_copy import (
     COPY_NAME,
     PREVIOUS_NAME,
+    QUORUM_MARK_NAME,
     MetadataCopy,
     read_copy,
     read_quorum_mark,
+    write_quorum_mark,
 )
 from controller.state import ClusterState
 from ottla.core.clock import Clock
@@ -25,7 +27,7 @@ from ottla.core.errors import ConfigError, DecodeError
 from storage import names
 from storage.directory import LogDirectory
 from storage.interpreter import computing
-from storage.vfs import Vfs, replace_file
+from storage.vfs import Vfs, read_file_uncached, replace_file
 
 logger = logging.getLogger(__name__)
 
@@ -53,6 +55,7 @@ class CopyWriter:
         self._directories: Sequence[LogDirectory] = ()
         self._inherited: dict[str, MetadataCopy] = {}
         """By directory: the copies of the last process, until they are replaced."""
+        self._quorum_marks: dict[str, int] = {}
         self._failing: set[str] = set()
         self._written_offset = 0
         self._pause_seconds = PAUSE_SECONDS_MIN
@@ -65,7 +68,8 @@ class CopyWriter:
         self._directories = directories
         for path in self._paths():
             try:
-                self._follow_from(read_quorum_mark(self._vfs, path))
+                self._quorum_marks[path] = read_quorum_mark(self._vfs, path)
+                self._follow_from(self._quorum_marks[path])
                 if (found := read_copy(self._vfs, path)) is not None:
                     self._inherited[path] = found
                     self._follow_from(found.controller_epoch)
@@ -89,6 +93,31 @@ class CopyWriter:
         offset = self._cache.offset
         if offset > self._written_offset:
             await asyncio.to_thread(self._write, self._cache.state.copy(), offset)
+
+    async def scrub(self, directory: LogDirectory) -> list[str]:
+        """Write the files anew that are damaged on the disk, and return their paths. OSError."""
+        if damaged := await asyncio.to_thread(self._find_damage, directory.path):
+            await self.write_changes()
+            self._changed.set()  # repeats a write that has failed
+        return damaged
+
+    def _find_damage(self, directory: str) -> list[str]:
+        copy, mark = (os.path.join(directory, name) for name in (COPY_NAME, QUORUM_MARK_NAME))
+        damaged = []
+        with contextlib.suppress(FileNotFoundError):
+            controller_epoch = self._quorum_marks.get(directory)
+            expected = b"%d" % (controller_epoch or 0)
+            if controller_epoch and read_file_uncached(self._vfs, mark).strip() != expected:
+                write_quorum_mark(self._vfs, directory, controller_epoch)
+                damaged.append(mark)
+        try:
+            with contextlib.suppress(FileNotFoundError):
+                MetadataCopy.decode(read_file_uncached(self._vfs, copy), copy)
+        except DecodeError:
+            damaged.append(copy)
+            with self._lock:
+                self._written_offset = 0
+        return damaged
 
     def _follow_from(self, controller_epoch: int) -> None:
         self.controller_epoch_min = max(self.controller_epoch_min, controller_epoch)

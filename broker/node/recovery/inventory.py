@@ -13,7 +13,7 @@ import os
 import struct
 import zlib
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import astuple, dataclass
 from typing import Any, Final
 
@@ -29,9 +29,9 @@ from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid, uuid_from_text, uuid_text
 from ottla.record.batch import BatchHeader
 from storage import marks, names
+from storage.checked_batches import Batches
 from storage.indexes import OFFSET_ENTRY_SIZE
-from storage.scan import scan_batches
-from storage.vfs import OpenMode, Vfs, VfsFile
+from storage.vfs import OpenMode, Vfs
 
 _PREFIX: Final = "ottla-inventory-1"
 _JSON_BYTES_MAX: Final = 1 << 30
@@ -113,7 +113,9 @@ def _read_log(vfs: Vfs, folder: LogFolder, topic_id: Uuid) -> FoundLog:
     if segment is None:
         return FoundLog(*identity, has_records=False)
     with closing(vfs.open(segment + names.LOG_SUFFIX, OpenMode.READ)) as file:
-        highest = _highest(file, _last_indexed(vfs, segment)) or _highest(file, 0)
+        base_offset = int(os.path.basename(segment))
+        batches = Batches(file, file.size(), base_offset, None)
+        highest = _highest(batches, _last_indexed(vfs, segment)) or _highest(batches, 0)
     return FoundLog(*identity, True, *(highest or ()))
 
 
@@ -140,13 +142,15 @@ def _last_indexed(vfs: Vfs, segment: str) -> int:
     return max(0, int(struct.unpack(">ii", entry)[1]))
 
 
-def _highest(file: VfsFile, position: int) -> tuple[int, int, int] | None:
-    """The highest (leader epoch, producer id, timestamp) of the whole batches from `position`."""
+def _highest(batches: Batches, position: int) -> tuple[int, int, int] | None:
+    """The highest (leader epoch, producer id, timestamp) of the intact batches from `position`."""
     last: BatchHeader | None = None
     producer_id = -1
-    with suppress(DecodeError):  # a torn tail, or a wrong index
-        for _, last in scan_batches(file, position, file.size()):
-            producer_id = max(producer_id, last.producer_id)
+    for _, found in batches.walk(position, resolves=True):
+        if isinstance(found, BatchHeader):
+            last, producer_id = found, max(producer_id, found.producer_id)
+        elif position and last is None:
+            break  # the index may be wrong
     return None if last is None else (last.leader_epoch, producer_id, last.max_timestamp)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
@@ -28,7 +28,9 @@ from broker.node.recovery.copy_writer import CopyWriter
 from broker.node.recovery.returning_logs import return_logs_once
 from broker.node.roles.parts import STOPS, NodeParts, RunningBroker
 from broker.server.broker import Broker, compactor
-from storage.manager import LogManager
+from ottla.core.problems import Problem
+from storage.manager import LogDirectory, LogManager
+from storage.scrubbing.scrubber import Scrubber
 from storage.work_counts import WorkCounts
 
 logger = logging.getLogger(__name__)
@@ -124,7 +126,9 @@ class BrokerRole:
         compaction = WorkCounts()
         cleaner = None
         if self._parts.settings.storage.compaction:
-            cleaner = compactor(broker.live_settings.now, logs, self._parts.vfs, self._parts.clock)
+            cleaner = compactor(
+                broker.live_settings.now, broker.replicas, self._parts.vfs, self._parts.clock
+            )
             broker.live_settings.subscribe(
                 lambda settings: cleaner.configure(
                     backoff_ms=settings.storage.compaction_backoff_ms,
@@ -134,6 +138,7 @@ class BrokerRole:
             compaction = cleaner.counts
             self._parts.start(group, cleaner.run())
         self._parts.start(group, broker.replicas.run())
+        self._parts.start(group, broker.repair.run())
         broker.client.logs_opened = broker.replicas.until_open
         self._parts.start(group, broker.groups.run())
         self._parts.start(group, broker.transactions.run())
@@ -146,6 +151,7 @@ class BrokerRole:
         if broker.archive is not None:
             self._parts.start(group, broker.archive.run())
             self._parts.readiness.add_problems(broker.archive.problems)
+        self._start_scrubber(group, broker, logs)
         producer_limit = broker.services.producer_limit = ProducerLimit(
             lambda: broker.replicas.partitions, self._parts.settings.transactions, self._parts.clock
         )
@@ -167,6 +173,7 @@ class BrokerRole:
         )
         broker.live_settings.subscribe(lambda now: server.set_connection_limits(now.network))
         self._parts.readiness.add_problems(server.problems)
+        self._parts.memory.clients = server
         server.connection_delay_ms = broker.connection_rates.delay_ms
         enforce_cut_offs(server, broker.services.metadata, broker.services.cut_off_effects)
         self._parts.metrics.add_broker(broker, logs, server, compaction, self._parts.clock)
@@ -201,6 +208,32 @@ class BrokerRole:
         handed_over = await broker.client.controlled_shutdown(timeout_ms)
         # Without a quorum the other brokers are stopping too: nobody will confirm what waits.
         await server.close(None if handed_over else LONELY_DRAIN_MS_MAX)
+
+    def _start_scrubber(self, group: asyncio.TaskGroup, broker: Broker, logs: LogManager) -> None:
+        parts = self._parts
+        scrubber = Scrubber(
+            logs,
+            parts.clock,
+            interval_ms=parts.settings.storage.scrub_interval_ms,
+            bytes_per_second=parts.settings.storage.scrub_bytes_per_second,
+        )
+
+        async def scrub_other_files(directory: LogDirectory) -> list[str]:
+            if parts.scrub_voter is not None:
+                await parts.scrub_voter()
+            return await self._copies.scrub(directory)
+
+        def problems() -> Iterator[Problem]:
+            if ranges := broker.repair.ranges():
+                from broker.api.handlers.scrub import range_problems
+
+                yield from range_problems(ranges)
+            yield from scrubber.problems(parts.settings.node_id)
+
+        scrubber.other_files = scrub_other_files
+        broker.services.scrubber, broker.services.repair = scrubber, broker.repair
+        parts.readiness.add_problems(problems)
+        parts.start(group, scrubber.run(broker.replicas.opened))
 
     def _listeners(self, group: asyncio.TaskGroup, services: BrokerServices) -> list[Listener]:
         """The listeners for clients. Their certificates and keys are renewed."""

@@ -13,6 +13,7 @@ from broker.common.internal.server import GrpcServer
 from broker.common.internal.tls import NodeTls, quorum_tls
 from broker.http.readiness import controller_reasons
 from broker.node.roles.parts import NodeParts
+from broker.node.roles.voter_scrub import VoterScrub
 from controller.quorum.bootstrap import (
     MARK_NAME,
     format_joiner,
@@ -94,8 +95,12 @@ class ControllerRole:
         self._parts.readiness.add_problems(quorum.problems)
         self._parts.metrics.add_controller(quorum, service)
         self._report_if_no_voter(quorum)
+        scrub = VoterScrub(quorum.files, folder, self._parts.vfs, self._parts.clock)
+        self._parts.scrub_voter = scrub.scrub
+        self._parts.readiness.add_problems(scrub.problems)
         try:
             self._parts.start(group, quorum.run())
+            self._parts.start(group, scrub.run(settings.storage.scrub_interval_ms))
             self._parts.start(group, service.run())
             self._parts.start(group, self._watch_folder(folder))
             self._parts.start(group, remove_once_served(folder, service.image, self._parts.vfs))

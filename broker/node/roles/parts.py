@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker.common.certificates import Renewed
 from broker.http.metrics.route import MetricsRoute
 from broker.http.readiness import Readiness
 from broker.http.site.lazy import LazySite
+from broker.node.memory import MemoryWatch
 from broker.server.settings import NodeSettings
 from ottla.core.clock import SystemClock
+from storage.memory import budget
 from storage.vfs import OsVfs
 
 if TYPE_CHECKING:
@@ -44,12 +46,15 @@ class NodeParts:
         """Whether this process has served as the node before, until another one got its id."""
         self.clock = SystemClock()
         self.vfs = OsVfs()
+        self.memory = MemoryWatch(settings.memory, budget, self.clock)
         self.readiness = Readiness()
         self.metrics = MetricsRoute(settings.web.metrics_token)
         self.web = LazySite(settings)
         self.certificates: list[Renewed[Any]] = []
         self.on_broker: Callable[[RunningBroker], None] = lambda broker: None
         """Called once, before the broker serves clients."""
+        self.scrub_voter: Callable[[], Awaitable[None]] | None = None
+        """Set if the node is a controller."""
         self.admits_call: Admits | None = None
         """For the internal listener. Only a test sets it."""
         self.watch_handlers: Callable[[Sequence[Handler]], Sequence[Handler]] = lambda found: found

@@ -100,7 +100,7 @@ class _Channel:
             kept = json.loads((self._node.folder / KEPT_FILE).read_bytes())
             for name, arguments in kept.items():
                 if self._applied.get(name) != arguments:
-                    logger.info("the test orders %s: %s", name, json.dumps(arguments))
+                    logger.info("the test orders %s: %.500s", name, json.dumps(arguments))
                     await run_command(self._node, name, arguments)
                     self._applied[name] = arguments
 

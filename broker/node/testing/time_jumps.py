@@ -6,7 +6,6 @@ deadlines that shall notice the jump, and run the periodic work at once.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Sequence
 
 from broker.node.roles.parts import RunningBroker
@@ -22,9 +21,6 @@ from broker.node.testing.settling import (
 from broker.server.broker import Broker
 from controller.state import INTERNAL_TOPICS
 from ottla.core.clock import Jump
-from ottla.core.errors import ProtocolError
-from storage.log import Log
-from storage.time_slicing import for_each
 
 
 def set_clock(node: ControlledNode, jumps: Sequence[Sequence[int]]) -> None:
@@ -83,25 +79,25 @@ async def _remove_expired_tokens(broker: Broker) -> None:
             await broker.client.tokens.expire(token.token_id, token.owner, -1, WAIT_MS_MAX)
 
 
-async def age_logs(node: ControlledNode) -> None:
-    """Apply retention, producer expiry and compaction. It needs no other node."""
-    if node.running is not None:
-        async with bounded("apply retention and compaction"):
-            await _age_logs(node.running)
+async def age_logs(node: ControlledNode) -> tuple[bool, bool]:
+    """Apply retention, producer expiry and compaction. It needs no other node.
+
+    Returns whether a log was compacted, and whether expired tombstones wait for other replicas.
+    """
+    if node.running is None:
+        return False, False
+    async with bounded("apply retention and compaction"):
+        return await _age_logs(node.running, node.clock.timestamp_ms())
 
 
-async def _age_logs(broker: RunningBroker) -> None:
+async def _age_logs(broker: RunningBroker, timestamp_ms: int) -> tuple[bool, bool]:
     # A pass costs a process, and no client notices whether the coordinators' logs are compacted.
     logs = [log for log in broker.logs.logs() if log.topic not in INTERNAL_TOPICS]
     await broker.logs.housekeeping.apply_retention()
-    await for_each(logs, _roll_if_old)
     compacted = {log for log in logs if log.config.compacts}
+    has_compacted = False
     if compacted and broker.compactor is not None:
         await broker.logs.housekeeping.flush_sealed(compacted)
         while await broker.compactor.compact_one(among=compacted):
-            pass
-
-
-def _roll_if_old(log: Log) -> None:
-    with contextlib.suppress(ProtocolError):  # the log is deleted, or its disk has a fault
-        log.roll_if_old()
+            has_compacted = True
+    return has_compacted, any(log.deletions.pending.due_offset(timestamp_ms) for log in compacted)

@@ -4,6 +4,7 @@ loading.py         from the node's file and environment
 check.py           what a node cannot work with, and what is dangerous
 places.py          the same for addresses and folders
 exposure.py        who may reach the console and the HTTP API
+memory.py          the defaults that follow from the memory limit
 live.py            the same under what was changed at run time
 """
 
@@ -25,7 +26,12 @@ from broker.common.internal.settings import NodeTlsSettings, OwnNode
 from broker.common.settings.addresses import AddressSettings
 from broker.common.settings.archive import ArchiveSettings
 from broker.common.settings.loading import with_values
-from broker.common.settings.node import IdentitySettings, ProcessLogSettings, WebSettings
+from broker.common.settings.node import (
+    IdentitySettings,
+    MemorySettings,
+    ProcessLogSettings,
+    WebSettings,
+)
 from broker.control.settings import ControlSettings
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.transactions.settings import TransactionSettings
@@ -62,6 +68,7 @@ class NodeSettings:
     quotas: QuotaSettings
     telemetry: TelemetrySettings
     delegation_tokens: DelegationTokenSettings
+    memory: MemorySettings
     process_log: ProcessLogSettings
     audit: AuditSettings
     web: WebSettings

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable, Coroutine, Hashable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
 from broker.shares.delivery.machine import (
@@ -18,13 +18,21 @@ from broker.shares.delivery.machine import (
     ShareMachine,
     not_locked,
 )
-from broker.shares.delivery.reading import Batches, Budget, read_batches, readable_end, reset_offset
+from broker.shares.delivery.reading import (
+    Budget,
+    read_batches,
+    readable_bytes,
+    readable_end,
+    reset_offset,
+)
 from broker.shares.delivery.rules import Rules
 from broker.shares.delivery.stored_state import Stored, StoredState
 from broker.shares.state.interfaces import DeadLetters, ShareKey, ShareState, ShareStates
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
+from storage import memory
 from storage.lookups import NotDownloaded, when_cached
+from storage.slices import MemorySlice
 from storage.vfs import NotCached, from_cache
 
 if TYPE_CHECKING:
@@ -32,6 +40,8 @@ if TYPE_CHECKING:
     from storage.slices import LogSlice
 
 logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 IDLE_MS: Final = 60_000
 """A share partition without work is unloaded after one to two such periods."""
@@ -119,7 +129,7 @@ class SharePartition:
         offer = self._offer(budget.records, rules)
         if machine is None or offer is None or (offer.is_suspect and not budget.is_untouched):
             return None
-        batches = self._read(offer, budget, rules)
+        batches = self._read(read_batches, offer, budget, rules)
         if batches is None:
             return None
         now_ms = self._host.clock.now_ms()
@@ -136,6 +146,9 @@ class SharePartition:
         count = sum(last - first + 1 for first, last, _ in acquired)
         budget.records = 0 if offer.is_suspect else budget.records - count
         budget.batches -= len(batches.spans)
+        budget.checked_bytes -= batches.check.checked_bytes if batches.check else 0
+        if isinstance(records, MemorySlice):
+            budget.size = min(budget.size, memory.budget.response_bytes_max)
         budget.size -= records.size
         budget.is_untouched = False
         self.replica.traffic.bytes_out += records.size
@@ -146,11 +159,9 @@ class SharePartition:
         """The size of the log from the next delivery on, or `bytes_max` if it is larger."""
         rules = self.rules
         offer = self._offer(1, rules)
-        batches = None if offer is None else self._read(offer, Budget(1, bytes_max), rules)
-        if batches is None:
+        if offer is None:
             return 0
-        is_all = batches.source.end_offset >= readable_end(self.replica, rules)
-        return batches.source.size if is_all else bytes_max
+        return self._read(readable_bytes, offer, Budget(1, bytes_max), rules) or 0
 
     def _offer(self, records_max: int, rules: Rules) -> Offer | None:
         self._was_used = True
@@ -162,17 +173,21 @@ class SharePartition:
         offer = machine.offer(records_max, rules)
         return offer if offer and offer.offset < readable_end(self.replica, rules) else None
 
-    def _read(self, offer: Offer, budget: Budget, rules: Rules) -> Batches | None:
-        look_up = partial(read_batches, self.replica, offer, budget, rules)
+    def _read(
+        self,
+        read: Callable[[Partition, Offer, Budget, Rules], T],
+        offer: Offer,
+        budget: Budget,
+        rules: Rules,
+    ) -> T | None:
+        look_up = partial(read, self.replica, offer, budget, rules)
         # The read after a load may wait, so that it ends even if the page cache keeps nothing.
         is_warm, self._is_warm = self._is_warm, False
         try:
             return look_up() if is_warm else from_cache(look_up)
         except NotCached:
             self.is_reading = True
-            self._start(
-                self._warm(partial(read_batches, self.replica, offer, replace(budget), rules))
-            )
+            self._start(self._warm(partial(read, self.replica, offer, replace(budget), rules)))
             return None
         except NotDownloaded:
             # The replica wakes this share partition. An error would only make the client ask again

@@ -1,4 +1,4 @@
-"""What a share partition reads from the log: headers of batches, never their records.
+"""What a share partition reads from the log: the headers of batches, and old batches to check them.
 
 These functions change nothing, so `storage.vfs.from_cache` may end them at any read.
 """
@@ -14,6 +14,9 @@ from typing import TYPE_CHECKING, Final
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.group_configs import reset_duration_ms
 from ottla.record.batch import CONTROL_BIT, TRANSACTIONAL_BIT
+from storage.checking import CheckedSlice, SliceCheck, needs_check
+from storage.errors import DamagedBatch
+from storage.scan import NEAR_WINDOW
 
 if TYPE_CHECKING:
     from broker.replication.partition import Partition
@@ -24,6 +27,8 @@ if TYPE_CHECKING:
 
 BATCHES_MAX: Final = 1_000
 """The headers that one response may read, which takes about 2 ms."""
+CHECKED_BYTES_MAX: Final = 2 * 1024 * 1024
+"""A response ends with the old batch that reaches this size, since its check cannot pause."""
 
 _LAST: Final = itemgetter(1)
 
@@ -37,12 +42,13 @@ class Budget:
     is_strict: bool = False
     """Whether `records` also applies in the middle of a batch (KIP-1206)."""
     batches: int = BATCHES_MAX
+    checked_bytes: int = CHECKED_BYTES_MAX
     is_untouched: bool = True
     """The first batch of a response may exceed `size` (KIP-74)."""
 
     @property
     def is_spent(self) -> bool:
-        return self.records <= 0 or self.size <= 0 or self.batches <= 0
+        return min(self.records, self.size, self.batches, self.checked_bytes) <= 0
 
 
 @dataclass(slots=True)
@@ -52,13 +58,15 @@ class Batches:
     source: LogSlice
     spans: list[Span]
     positions: list[int]
+    check: SliceCheck | None
 
     def holding(self, first_offset: int, last_offset: int) -> LogSlice:
         """The whole batches with these offsets (inclusive)."""
         first = bisect_left(self.spans, first_offset, key=_LAST)
         last = bisect_left(self.spans, last_offset, key=_LAST)
         start, end = self.positions[first], self.positions[last + 1]
-        return self.source.part(start, end - start, self.spans[first][0], self.spans[last][1] + 1)
+        part = self.source.part(start, end - start, self.spans[first][0], self.spans[last][1] + 1)
+        return part if self.check is None else CheckedSlice(part, self.check.began_ms)
 
 
 def readable_end(replica: Partition, rules: Rules) -> int:
@@ -66,8 +74,21 @@ def readable_end(replica: Partition, rules: Rules) -> int:
     return replica.last_stable_offset if rules.committed_only else replica.high_watermark
 
 
+def readable_bytes(replica: Partition, offer: Offer, budget: Budget, rules: Rules) -> int:
+    """The size of the log from the offer on, or `budget.size` if it is larger."""
+    found = replica.read(
+        offer.offset, budget.size, committed_only=rules.committed_only, at_least_one=True
+    )
+    if found is None:
+        return 0
+    return found.size if found.end_offset >= readable_end(replica, rules) else budget.size
+
+
 def read_batches(replica: Partition, offer: Offer, budget: Budget, rules: Rules) -> Batches | None:
-    """Return the batches that cover an offer, or None. Raises the errors of `Partition.read`."""
+    """Return the batches that cover an offer, or None. Raises the errors of `Partition.read`.
+
+    Skipped batches are checked too: a wrong header would otherwise archive their records.
+    """
     source = replica.read(
         offer.offset,
         budget.size,
@@ -79,7 +100,7 @@ def read_batches(replica: Partition, offer: Offer, budget: Budget, rules: Rules)
     spans: list[Span] = []
     positions = [source.position]
     in_transactions: list[tuple[int, int]] = []  # (index in `spans`, producer id)
-    records = 0
+    records, is_old = 0, needs_check(source)
     try:
         for position, header in source.headers():
             last_offset = header.base_offset + header.last_offset_delta
@@ -93,14 +114,26 @@ def read_batches(replica: Partition, offer: Offer, budget: Budget, rules: Rules)
             positions.append(position + header.size)
             if records >= offer.records_max or len(spans) >= budget.batches:
                 break
-    except OSError as error:
-        replica.usable_log.fail_reading(error)
-    except DecodeError as error:
-        replica.usable_log.fail_damaged(error)
-        raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the log is damaged") from error
+            if is_old and positions[-1] - source.position >= budget.checked_bytes:
+                break
+    except (OSError, DecodeError) as error:
+        _check(replica, source, positions[-1] - source.position + NEAR_WINDOW)  # reports damage
+        replica.fail_reading(source, error if isinstance(error, OSError) else DamagedBatch(error))
+    check = _check(replica, source, positions[-1] - source.position) if is_old else None
     if rules.committed_only and in_transactions:
         _mark_aborted(replica, spans, in_transactions)
-    return Batches(source, spans, positions)
+    return Batches(source, spans, positions, check)
+
+
+def _check(replica: Partition, source: LogSlice, size: int) -> SliceCheck:
+    check = SliceCheck(source, size)
+    try:
+        while not check.is_done:
+            if check.add_cached() is None:
+                check.add_read()
+    except OSError as error:
+        replica.fail_reading(source, error)
+    return check
 
 
 def _mark_aborted(replica: Partition, spans: list[Span], candidates: list[tuple[int, int]]) -> None:

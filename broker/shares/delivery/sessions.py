@@ -13,12 +13,14 @@ from broker.shares.delivery.reading import Budget
 from broker.shares.state.interfaces import ShareKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from storage.memory import Use, budget
 
 if TYPE_CHECKING:
     from broker.shares.delivery.partition import SharePartition
 
 OPENING_EPOCH: Final = 0
 CLOSING_EPOCH: Final = -1
+_PARTITION_BYTES: Final = 400
 _EPOCH_MAX: Final = 2**31 - 1
 
 SESSION_PARTITIONS_MAX: Final = 10_000
@@ -80,7 +82,9 @@ class ShareSessions:
         self._sessions: dict[Member, ShareSession] = {}
         self._by_connection: dict[str, dict[Member, ShareSession]] = {}
         self._holders: fair_share.Holders[Member] = fair_share.Holders()
-        self._partitions = fair_share.Budget(ALL_PARTITIONS_MAX)
+        self._partitions = fair_share.Budget(
+            budget.count_for(Use.SESSIONS, _PARTITION_BYTES, ALL_PARTITIONS_MAX)
+        )
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -162,7 +166,7 @@ class ShareSessions:
             raise ProtocolError(
                 ErrorCode.SHARE_SESSION_LIMIT_REACHED,
                 f"a share session may have {SESSION_PARTITIONS_MAX} partitions, and all sessions "
-                f"of a user up to {ALL_PARTITIONS_MAX}",
+                f"of a user up to {self._partitions.limit}",
             )
         session.partitions = partitions
         self._partitions.add(session.owner, added)

@@ -15,7 +15,13 @@ from ottla.core.errors import ErrorCode, ProtocolError
 logger = logging.getLogger(__name__)
 
 RETRY_MS: Final = 100
-_TEMPORARY: Final = frozenset({ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.OFFSET_NOT_AVAILABLE})
+_TEMPORARY: Final = frozenset(
+    {
+        ErrorCode.COORDINATOR_NOT_AVAILABLE,
+        ErrorCode.OFFSET_NOT_AVAILABLE,
+        ErrorCode.REPLICA_NOT_AVAILABLE,
+    }
+)
 
 Stored: TypeAlias = Callable[[ProtocolError | None], None]
 """Receives None once a change is stored. After an error, the change may be stored or not."""

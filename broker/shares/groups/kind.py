@@ -43,6 +43,7 @@ class ShareKind(GroupKind[ShareGroup]):
     def restore(self, group: ShareGroup, now_ms: int) -> None:
         session_ms = self._surroundings.settings_of(group.group_id).share_session_timeout_ms
         group.sessions = dict.fromkeys(group.members, now_ms + session_ms)
+        group.expire_unknown_members(now_ms)
         group.work_due_ms = now_ms + state_plans.CHECK_INTERVAL_MS
 
     def expire(self, group: ShareGroup, turn: Turn[Record]) -> None:

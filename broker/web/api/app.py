@@ -23,6 +23,7 @@ from ottla.search import Schemas
 
 READERS_MAX: Final = 128
 """A user's requests that read records. Each holds a batch and a response of each broker."""
+READER_BYTES: Final = 4 * 1024 * 1024
 CLIENT_ID: Final = "ottla-http"
 OPERATIONS: Final = (
     *producing.OPERATIONS,
@@ -42,7 +43,8 @@ class Api:
         self._writer = writer
         self._schemas = Schemas(settings.schemas_topic)
         self._users = Users(CLIENT_ID)
-        self._readers = Capacity(READERS_MAX, "readers")
+        fitting = settings.readers_bytes_max // READER_BYTES
+        self._readers = Capacity(min(READERS_MAX, fitting), "readers")
         by_path: dict[str, dict[str, Operation]] = {}
         for one in OPERATIONS:
             by_path.setdefault(one.path, {})[one.method] = one

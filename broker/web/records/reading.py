@@ -101,6 +101,8 @@ class Reader(TopicLog):
                 elif not records and passed_ms < wait_ms:
                     found = self._fetcher.poll(1, min(wait_ms - passed_ms, 1_000))
                 else:
+                    if is_behind and not records:
+                        self._fetcher.check_readable()
                     break
             records += found
             size_bytes += sum(map(size_of, found))

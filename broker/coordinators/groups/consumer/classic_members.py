@@ -123,7 +123,7 @@ def _identify(
         check_capacity(group, request.fresh_member_id, settings)
     elif (
         group.members[former_id].classic is None
-        and group.currents[former_id].member_epoch != STATIC_LEAVE_EPOCH
+        and group.current(former_id).member_epoch != STATIC_LEAVE_EPOCH
     ):
         raise ProtocolError(ErrorCode.UNRELEASED_INSTANCE_ID, "the instance is in use")
     return request.fresh_member_id, former_id
@@ -236,7 +236,7 @@ def _classic(
     classic = group.members[member_id].classic
     if classic is None:
         raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID, "the member uses the consumer protocol")
-    current = group.currents[member_id]
+    current = group.current(member_id)
     if generation != current.member_epoch:
         raise ProtocolError(
             ErrorCode.ILLEGAL_GENERATION, f"the generation is {current.member_epoch}"

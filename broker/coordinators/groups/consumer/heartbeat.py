@@ -84,7 +84,7 @@ def _check_join(
     if former_id is not None and former_id != request.member_id:
         # In the classic protocol, the latest client with an instance id replaces the former one.
         is_classic = group.members[former_id].classic is not None
-        if not is_classic and group.currents[former_id].member_epoch != STATIC_LEAVE_EPOCH:
+        if not is_classic and group.current(former_id).member_epoch != STATIC_LEAVE_EPOCH:
             raise ProtocolError(ErrorCode.UNRELEASED_INSTANCE_ID, "the instance is in use")
         return former_id
     check_capacity(group, request.member_id, settings)
@@ -165,7 +165,7 @@ def check_leaving(group: ConsumerGroup, request: ConsumerHeartbeat, turn: Turn[R
     is_static = group.members[request.member_id].instance_id is not None
     if request.member_epoch == LEAVE_EPOCH or not is_static:
         return True
-    current = group.currents[request.member_id]
+    current = group.current(request.member_id)
     if current.member_epoch != STATIC_LEAVE_EPOCH:
         away = replace(
             current, member_epoch=STATIC_LEAVE_EPOCH, previous_epoch=current.member_epoch

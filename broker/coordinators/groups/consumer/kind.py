@@ -56,6 +56,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
     def restore(self, group: ConsumerGroup, now_ms: int) -> None:
         settings = self._surroundings.settings_of(group.group_id)
         heartbeat.restore_deadlines(group, now_ms, settings)
+        group.expire_unknown_members(now_ms)
 
     @property
     def requests(self) -> Mapping[type[KindRequest[Any]], Decide]:

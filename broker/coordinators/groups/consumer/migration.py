@@ -159,7 +159,7 @@ def downgrade(
             member.to_stored(
                 protocol,
                 write_assignment(
-                    named(group.currents[member.member_id].assigned, view),
+                    named(group.current(member.member_id).assigned, view),
                     member.metadata(protocol),
                 ),
             )

@@ -176,11 +176,18 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
             if member_id not in spared:
                 self.sessions[member_id] -= by_ms
 
+    def expire_unknown_members(self, now_ms: int) -> None:
+        """After a load. If a damaged batch was given up, an assignment may lack its member, and
+        would keep its partitions for ever."""
+        for member_id in chain(self.currents, self.targets):
+            if member_id not in self.members:
+                self.sessions[member_id] = now_ms
+
     def expired_members(self, now_ms: int) -> list[str]:
         """Return the members whose session has expired, or whose next step is overdue."""
         return [
             member_id
-            for member_id in paced(self.members)
+            for member_id in paced({**self.members, **self.currents, **self.targets})
             if self.sessions.get(member_id, now_ms + 1) <= now_ms
             or self.revocations.get(member_id, now_ms + 1) <= now_ms
         ]

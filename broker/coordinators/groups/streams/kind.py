@@ -40,6 +40,7 @@ class StreamsKind(GroupKind[StreamsGroup]):
         rules = self._rules(group.group_id)
         for member_id in paced(group.members):
             heartbeat.set_deadlines(group, member_id, rules, now_ms)
+        group.expire_unknown_members(now_ms)
 
     def expire(self, group: StreamsGroup, turn: Turn[Record]) -> None:
         """Remove members whose session has expired, or that did not give up tasks in time."""

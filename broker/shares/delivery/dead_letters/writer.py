@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from broker.shares.delivery.settings import DeadLetterSettings
     from broker.shares.state.interfaces import DeadLetterCause, ShareKey
     from ottla.core.clock import Clock
+    from storage.slices import LogSlice
 
 logger = logging.getLogger(__name__)
 
@@ -71,6 +72,7 @@ class DeadLetterWriter:
     them.
 
         the topic is unavailable        retry until the caller cancels
+        a record is damaged             the same; once it is given up, its letter has no copy
         the topic refuses the batch     halve it; send one letter without its copy; then skip it
         the settings forbid the topic   skip the letters, as Kafka does, so that the group continues
 
@@ -213,16 +215,16 @@ class DeadLetterWriter:
         if not copies:
             return build_letters(key, source.topic, letters, b"", timestamp_ms)
 
-        def read() -> bytes:
+        def find() -> LogSlice | None:
             offset = min(max(letters[0].offset, source.start_offset), source.log_end_offset)
             # A new leader's high watermark may still be below records that were delivered.
-            found = source.read(
+            return source.read(
                 offset, READ_BYTES_MAX, committed_only=False, at_least_one=True, to_log_end=True
             )
-            return b"" if found is None else found.read()
 
         async with self._copying:
-            data = await when_cached(read)
+            found = await when_cached(find)
+            data = b"" if found is None else await asyncio.to_thread(found.read)
             return await asyncio.to_thread(
                 build_letters, key, source.topic, letters, data, timestamp_ms
             )

@@ -106,6 +106,12 @@ def test_each_record_without_a_schema_of_the_subject_is_named(registry, validato
     assert refusal(validator, settings, batch_of(GOOD, None, codec=codec)) is None
 
 
+@pytest.mark.parametrize("values", [(None, GOOD), (None, None), (None, None, GOOD, None)])
+def test_a_batch_may_begin_with_a_tombstone(validator, values):
+    assert refusal(validator, ID, batch_of(*values)) is None
+    assert refusal(validator, ID, batch_of(*values, b"plain")).code is ErrorCode.INVALID_RECORD
+
+
 def test_a_header_takes_precedence_over_the_first_bytes(registry, validator):
     in_header = (None, b"plain", [(VALUE_HEADER, frame(registry.guid))])
     assert refusal(validator, ID, batch_of(in_header, frame(registry.guid))) is None

@@ -94,13 +94,15 @@ def test_a_small_batch_is_appended_before_the_handler_returns() -> None:
     asyncio.run(test())
 
 
-def test_acks_0_over_tls_never_makes_the_connection_wait() -> None:
+def test_acks_0_over_tls_makes_the_connection_wait_like_any_request() -> None:
     async def test() -> None:
         services, (partition,) = broker(cleanup_policy="compact")
         session = Session("c", "P")
         session.uses_tls = True
-        assert send(services, request(batch(), acks=0), session) is None
-        assert (partition.log_end_offset, session.busy) == (1, None)
+        reply = send(services, request(batch(), acks=0), session)
+        assert session.busy is not None
+        assert await reply is None
+        assert partition.log_end_offset == 1
 
     asyncio.run(test())
 
@@ -182,7 +184,13 @@ def test_a_long_search_is_remembered_and_ends_although_the_log_grows() -> None:
     asyncio.run(test())
 
 
-def test_a_log_that_closes_during_a_search_is_not_damaged() -> None:
+def test_a_log_that_closes_during_a_search_is_not_damaged(monkeypatch) -> None:
+    def later(_: object, function: Any) -> Any:  # a real thread may finish before the loop pauses
+        pace.wait(asyncio.sleep(0))
+        return function()
+
+    monkeypatch.setattr(pace, "_in_thread", later)
+
     async def test() -> None:
         services, (partition,) = broker()
         partition.append(memoryview(batch(timestamp=TIME_MS - 2_000)), acks=1)

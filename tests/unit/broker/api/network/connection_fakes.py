@@ -16,11 +16,13 @@ from broker.api.network.client_log import ClientLog
 from broker.api.network.connection import Connection
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.limits import BufferPool, NetworkLimits, NodeAccount
+from broker.api.network.unsent import UnsentResponses
 from broker.api.quotas.table import Client, QuotaKind
 from broker.api.security.authorizer import AllowAll
 from broker.common.measures import ErrorCounts
 from ottla.core.clock import ManualClock
 from ottla.protocol.api import ApiKey
+from storage.memory import MemoryBudget
 from tests.support.broker.transport import FakeTransport
 
 SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
@@ -37,6 +39,7 @@ class FakeHost:
         self.pool = BufferPool(4)
         self.account = NodeAccount(limits.node_requests_max, limits.node_bytes_max)
         self.guests = NodeAccount(limits.node_requests_max, limits.guest_bytes_max)
+        self.unsent = UnsentResponses(MemoryBudget())
         self.clock = ManualClock()
         self.executor = ThreadPoolExecutor(1)
         self.client_log = ClientLog(self.clock)

@@ -311,7 +311,7 @@ def test_a_large_request_is_received_in_several_turns(tls, size) -> None:
 
 
 @pytest.mark.parametrize("uses_tls", [False, True])
-def test_requests_without_a_response_yield_unless_tls_could_lose_the_rest(uses_tls: bool) -> None:
+def test_requests_without_a_response_yield_too(uses_tls: bool) -> None:
     async def test() -> None:
         served = []
 
@@ -322,7 +322,7 @@ def test_requests_without_a_response_yield_unless_tls_could_lose_the_rest(uses_t
         f = Fixture(handler).connect()
         f.connection.session.uses_tls = uses_tls
         f.feed(b"".join(heartbeat(number) for number in range(5)))
-        assert len(served) == (5 if uses_tls else 2)
+        assert len(served) == 2
 
     run(test)
 

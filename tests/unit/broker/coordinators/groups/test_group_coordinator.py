@@ -17,6 +17,7 @@ from broker.coordinators.groups.requests import (
 )
 from broker.coordinators.groups.stored import CommittedOffset
 from ottla.core.errors import ErrorCode, ProtocolError
+from storage.memory import budget
 from tests.support.coordinators.group_cluster import PARTITIONS, GroupCluster, code_of, index_of
 from tests.support.coordinators.group_driver import join_request
 from tests.support.in_loop import in_loop, turns
@@ -188,3 +189,15 @@ async def test_member_ids_are_unique_and_begin_with_their_name() -> None:
     assert len(ids) == 100
     assert all(len(member_id) == len("client-") + 36 for member_id in ids)
     assert all(member_id.startswith("client-") for member_id in ids)
+
+
+@in_loop
+async def test_only_new_groups_wait_while_memory_is_short(monkeypatch) -> None:
+    async with GroupCluster() as cluster:
+        cluster.create_offsets_topic()
+        await cluster.lead()
+        assert commit(cluster).result() == [ErrorCode.NONE]
+        monkeypatch.setattr(budget, "is_short", True)
+        assert commit(cluster).result() == [ErrorCode.NONE]
+        for refused in (commit(cluster, "new"), cluster.groups.join(join_request())):
+            assert code_of(refused) is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS

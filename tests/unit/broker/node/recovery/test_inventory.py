@@ -55,6 +55,14 @@ def test_the_end_of_a_log_is_found_despite_a_torn_tail_and_a_wrong_index(
     assert (log.leader_epoch, log.producer_id) == (4, 77)
 
 
+def test_the_end_of_a_log_is_found_behind_a_damaged_batch(vfs: MemoryVfs) -> None:
+    content = bytearray(read_file(vfs, f"{SEGMENT}.log"))
+    content[45] ^= 1  # in the producer id
+    replace_file(vfs, f"{SEGMENT}.log", content)
+    (log,) = taken(vfs).logs
+    assert (log.leader_epoch, log.producer_id) == (4, 77)
+
+
 def test_what_cannot_be_used_is_reported(vfs: MemoryVfs) -> None:
     content = copy_of(Cluster(1)).encode()
     replace_file(vfs, f"/log/{COPY_NAME}", content[:-9] + b"?" + content[-8:])

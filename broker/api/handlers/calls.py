@@ -1,0 +1,82 @@
+"""Calls for which Kafka has no request, as JSON in IncrementalAlterConfigs (`archive_names`)."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from broker.api.security.access import Access, ResourceType
+from broker.api.security.permissions import REFUSAL_CODES, Permission
+from ottla.core.backup import (
+    as_json,
+    from_json,
+)
+from ottla.core.config_spec import shown
+from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
+from ottla.protocol.messages.incremental_alter_configs_response import (
+    AlterConfigsResourceResponse,
+    IncrementalAlterConfigsResponse,
+)
+from storage.time_slicing import Work, paced
+
+if TYPE_CHECKING:
+    from broker.api.handlers.services import BrokerServices
+    from broker.api.security.session import Session
+    from ottla.protocol.messages.incremental_alter_configs_request import AlterConfigsResource
+
+T = TypeVar("T")
+
+TEXT_CHARACTERS_MAX: Final = 32_767
+"""The limit of a string in Kafka's protocol. A result has only ASCII characters."""
+
+
+async def respond(
+    resource: AlterConfigsResource, call: Awaitable[object]
+) -> IncrementalAlterConfigsResponse:
+    """The result of `call`, or its error."""
+    code = ErrorCode.NONE
+    try:
+        result = await call
+        text = await Work(partial(_encoded, result))
+    except ProtocolError as error:
+        code, text = error.code, error.message or ""
+    except OttlaError as error:
+        code, text = ErrorCode.KAFKA_STORAGE_ERROR, str(error)
+    return IncrementalAlterConfigsResponse(
+        responses=[
+            AlterConfigsResourceResponse(
+                int(code),
+                text[start : start + TEXT_CHARACTERS_MAX],
+                resource.resource_type,
+                resource.resource_name,
+            )
+            for start in range(0, len(text) or 1, TEXT_CHARACTERS_MAX)
+        ]
+    )
+
+
+def _encoded(result: object) -> str:
+    return "".join(paced(json.JSONEncoder(default=as_json).iterencode(result)))
+
+
+def check_right(services: BrokerServices, session: Session, access: Access, name: str) -> None:
+    if not Permission(services.authorizer, session, access).covers(name):
+        is_topic = access.resource is ResourceType.TOPIC
+        raise ProtocolError(
+            REFUSAL_CODES[access.resource],
+            f"this needs the right {access.operation.name.title()} on "
+            + (f"topic '{shown(name)}'" if is_topic else "the cluster"),
+        )
+
+
+def arguments_of(kind: type[T], resource: AlterConfigsResource, setting: str) -> T:
+    values = [config.value for config in resource.configs[:2] if config.name == setting]
+    try:
+        if len(resource.configs) != 1 or not values or len(values[0] or "") > TEXT_CHARACTERS_MAX:
+            raise ValueError(f"expected one setting, of at most {TEXT_CHARACTERS_MAX} characters")
+        parsed: Any = json.loads(values[0] or "")
+        return from_json(kind, parsed)
+    except (ValueError, RecursionError, DecodeError) as error:
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, f"{setting}: {error}") from None

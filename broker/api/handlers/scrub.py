@@ -1,0 +1,147 @@
+"""The part of IncrementalAlterConfigs that calls this broker's scrubber (`ottla.core.scrub`).
+
+    status                      Describe on the cluster
+    start, stop, reset-count    Alter on the cluster
+    give-up                     also Delete on the topic, like DeleteRecords
+
+A request with `validate_only` changes nothing, since the audit log leaves it out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from broker.api.handlers.calls import arguments_of, check_right, respond
+from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
+from ottla.core.archive_names import SCRUB, SCRUB_ARGUMENTS
+from ottla.core.config_spec import shown
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.problems import Problem, ProblemKind
+from ottla.core.scrub import Action, Arguments, DamagedRange, DirectoryStatus, ScrubStatus
+
+if TYPE_CHECKING:
+    from broker.api.handlers.services import BrokerServices
+    from broker.api.security.session import Session
+    from broker.repair.service import RepairService
+    from broker.repair.status import RangeStatus
+    from ottla.protocol.messages.incremental_alter_configs_request import AlterConfigsResource
+    from ottla.protocol.messages.incremental_alter_configs_response import (
+        IncrementalAlterConfigsResponse,
+    )
+    from storage.scrubbing.scrubber import DirectoryScrub
+
+RANGES_MAX: Final = 1_000
+PROBLEMS_MAX: Final = 20
+"""All problems of a node must fit into one string of Kafka's protocol."""
+REPAIR_MS_MAX: Final = 60_000
+
+
+async def call_scrubber(
+    services: BrokerServices, session: Session, resource: AlterConfigsResource, validate_only: bool
+) -> IncrementalAlterConfigsResponse:
+    return await respond(resource, _call(services, session, resource, validate_only))
+
+
+async def _call(
+    services: BrokerServices, session: Session, resource: AlterConfigsResource, is_trial: bool
+) -> ScrubStatus | list[DamagedRange] | None:
+    action = resource.resource_name.removeprefix(SCRUB)
+    operation = Operation.DESCRIBE if action == Action.STATUS else Operation.ALTER
+    check_right(services, session, Access(operation, ResourceType.CLUSTER), CLUSTER_NAME)
+    scrubber, repair = services.scrubber, services.repair
+    if action not in tuple(Action) or scrubber is None or repair is None:
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, f"a scrub has no action '{shown(action)}'")
+    arguments = arguments_of(Arguments, resource, SCRUB_ARGUMENTS)
+    topic = arguments.topic
+    if action == Action.GIVE_UP:
+        check_right(services, session, Access(Operation.DELETE, ResourceType.TOPIC), topic or "")
+        return await _give_up(repair, arguments, is_trial)
+    match Action.STATUS if is_trial else action:
+        case Action.START:
+            scrubber.start(topic)
+            repair.retry_now()
+        case Action.STOP:
+            scrubber.stop()
+        case Action.RESET_COUNT:
+            scrubber.reset_count()
+    if not is_trial:
+        await scrubber.until_saved()
+    ranges = [one for one in repair.ranges() if topic in (None, one.topic)]
+    return ScrubStatus(
+        broker_id=services.node_id,
+        directories=tuple(_directory_status(one, topic) for one in scrubber.directories),
+        damage=tuple(map(damaged_range, ranges[:RANGES_MAX])),
+        error="; ".join(
+            one.cause for one in services.problems() if one.kind is ProblemKind.LOG_DAMAGED
+        ),
+    )
+
+
+def damaged_range(found: RangeStatus) -> DamagedRange:
+    return DamagedRange(
+        topic=found.topic,
+        partition=found.partition,
+        base_offset=found.base_offset,
+        end_offset=found.end_offset,
+        state=found.state.value,
+        reason=found.reason,
+    )
+
+
+def range_problems(ranges: Sequence[RangeStatus]) -> Iterator[Problem]:
+    """A repair that is under way needs no operator, unless it takes long."""
+    stuck = [one for one in ranges if one.state.value != "repairing" or one.age_ms > REPAIR_MS_MAX]
+    yield from (damaged_range(one).problem() for one in stuck[:PROBLEMS_MAX])
+    if len(stuck) > PROBLEMS_MAX:
+        cause = f"{len(stuck) - PROBLEMS_MAX} more ranges are damaged"
+        yield Problem(ProblemKind.RECORDS_DAMAGED, cause, "'ottla scrub status' lists them")
+
+
+def _directory_status(scrub: DirectoryScrub, topic: str | None) -> DirectoryStatus:
+    state, running = scrub.current(), scrub.running()
+    passes = [one for one in running if one.is_requested and topic in (None, one.topic)]
+    if passes:
+        word = "requested"
+    elif passes := [one for one in running if not one.is_requested]:
+        word = "scheduled"
+    elif scrub.directory.offline:
+        word = "offline"
+    else:
+        word = "paused" if state.time_ms < state.paused_until_ms else "idle"
+    return DirectoryStatus(
+        path=scrub.directory.path,
+        state=word,
+        checked_bytes=sum(one.checked_bytes for one in passes),
+        total_bytes=sum(map(scrub.total_bytes, passes)),
+        age_ms=None if state.finished_ms is None else state.time_ms - state.finished_ms,
+        damage_count=state.damage_count,
+        error=scrub.directory.failure or state.error,
+        was_stopped=state.was_stopped,
+    )
+
+
+async def _give_up(
+    repair: RepairService, asked: Arguments, is_trial: bool
+) -> list[DamagedRange] | None:
+    if asked.offset is None or asked.marker not in (None, "commit", "abort"):
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST, "give-up needs an offset, and a marker is commit or abort"
+        )
+    for one in repair.ranges():
+        is_partition = (one.topic, one.partition) == (asked.topic, asked.partition)
+        if is_partition and one.base_offset <= asked.offset < one.end_offset:
+            found = damaged_range(one)
+            if is_trial and asked.force:  # its last repair could adopt another replica's loss
+                return [found]
+            lost = await repair.give_up(
+                one.topic,
+                one.partition,
+                asked.offset,
+                force=asked.force,
+                marker=asked.marker,
+                is_trial=is_trial,
+            )
+            return [replace(found, base_offset=part.start, end_offset=part.stop) for part in lost]
+    return None

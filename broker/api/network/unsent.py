@@ -1,0 +1,44 @@
+"""Bounds the memory of all responses that wait until their clients receive them. Pure."""
+
+from __future__ import annotations
+
+from typing import Final, Protocol
+
+from storage.memory import UNLIMITED, MemoryBudget
+
+SMALL_BYTES: Final = 16 * 1024
+"""While responses take half of their bound, further ones copy only this much at a time."""
+UNCOUNTED_BYTES: Final = 2 * SMALL_BYTES
+"""Each connection may hold this much, so that a crowd of slow clients loses no connection."""
+
+
+class Sender(Protocol):
+    def shed(self, reason: str) -> None:
+        """Close at once."""
+        ...
+
+
+class UnsentResponses:
+    """Above `bytes_max`, the connections whose clients have received nothing for longest close."""
+
+    def __init__(self, budget: MemoryBudget) -> None:
+        self._budget = budget
+        self._held: dict[Sender, int] = {}
+        """In the order of their last progress."""
+        self.bytes = 0
+        self.bytes_max = UNLIMITED
+
+    def note(self, sender: Sender, held_bytes: int, *, has_sent: bool = False) -> None:
+        """`sender` has this many bytes in memory. A response of any size may be the only one."""
+        held, count = self._held, max(held_bytes - UNCOUNTED_BYTES, 0)
+        self.bytes += count - (held.pop if has_sent or not count else held.get)(sender, 0)
+        if count:
+            held[sender] = count
+        while self.bytes > self.bytes_max and len(held) > 1:
+            slowest = next(iter(held))
+            self.bytes -= held.pop(slowest)
+            slowest.shed(
+                "the client does not receive its responses, and memory for them is used up"
+            )
+        left = self.bytes_max // 2 - self.bytes
+        self._budget.response_bytes_max = max(left // 4, SMALL_BYTES)

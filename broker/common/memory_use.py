@@ -1,0 +1,112 @@
+"""Reads memory limits and the use of memory from the kernel's files (cgroups(7), proc(5)).
+
+The page cache never counts as used: the kernel frees it before it kills a process. A system without
+these files, such as macOS, has no cgroup, and all its processes appear to use nothing.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import mmap
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+from ottla.core.operating_system import PROCESS_FOLDER
+
+_PROCESSES: Final = Path(PROCESS_FOLDER)
+_OWN: Final = _PROCESSES / "self"
+_NO_LIMIT: Final = 1 << 60
+"""Version 1 writes "no limit" as a number above this, which depends on the size of a page."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cgroup:
+    """A memory cgroup of version 1 or 2."""
+
+    folder: Path
+    version: int
+
+    def limit_bytes(self) -> int | None:
+        if self.version == 1:  # this includes the parents that a container cannot see
+            limits = [
+                self._statistics("hierarchical_memory_limit"),
+                self._number("memory.limit_in_bytes"),
+            ]
+        else:  # above memory.high, the kernel nearly stops a process
+            limits = [self._number("memory.max"), self._number("memory.high")]
+        return min((limit for limit in limits if 0 < limit < _NO_LIMIT), default=None)
+
+    def used_bytes(self) -> int:
+        """Of all its processes. In version 2, the buffers of sockets count against the limit."""
+        if self.version == 1:
+            return self._statistics("total_rss", "total_shmem")
+        return self._statistics(
+            "anon", "shmem", "sock", "slab_unreclaimable", "kernel_stack", "pagetables"
+        )
+
+    def _statistics(self, *names: str) -> int:
+        words = _read(self.folder / "memory.stat").split()
+        return sum(int(words[words.index(name) + 1]) for name in names if name in words)
+
+    def _number(self, name: str) -> int:
+        text = _read(self.folder / name).strip()
+        return int(text) if text.isdigit() else 0
+
+
+def cgroups_of(process: Path = _OWN) -> Iterator[Cgroup]:
+    """The cgroup of a process, and then its parents as far as they are visible."""
+    paths: dict[int, PurePosixPath] = {}
+    for names, path in re.findall(r"(?m)^\d+:([^:]*):(.*)$", _read(process / "cgroup")):
+        if not names or "memory" in names.split(","):
+            paths[1 if names else 2] = PurePosixPath(path)
+    if not paths:
+        return
+    version = min(paths)  # a controller that version 1 has is absent from version 2
+    kind = r"cgroup \S+ \S*\bmemory\b" if version == 1 else "cgroup2 "
+    mounts = re.findall(rf"(?m)^(?:\S+ ){{3}}(\S+) (\S+) .* - {kind}", _read(process / "mountinfo"))
+    for root, point in (map(_unescaped, mount) for mount in mounts):
+        if paths[version].is_relative_to(root) and ".." not in paths[version].parts:
+            inner = paths[version].relative_to(root)
+            yield from (Cgroup(Path(point, one), version) for one in (inner, *inner.parents))
+
+
+def limiting_cgroup(process: Path = _OWN) -> tuple[Cgroup, int] | None:
+    """The cgroup with the lowest limit, and that limit. Of equal ones, the outermost is fullest."""
+    limited = [(one, limit) for one in cgroups_of(process) if (limit := one.limit_bytes())]
+    return min(reversed(limited), key=lambda found: found[1], default=None)
+
+
+def process_bytes(pid: int) -> int:
+    """The resident memory of a process without mapped files. 0 if it has ended."""
+    pages = _read(_PROCESSES / f"{pid}/statm").split()
+    return (int(pages[1]) - int(pages[2])) * mmap.PAGESIZE if pages else 0
+
+
+def descendants(pid: int) -> list[int]:
+    """The children of all threads of a process, and theirs."""
+    found: list[int] = []
+    with contextlib.suppress(OSError):
+        for thread in (_PROCESSES / f"{pid}/task").iterdir():
+            for child in map(int, _read(thread / "children").split()):
+                found += [child, *descendants(child)]
+    return found
+
+
+def prefer_to_kill(pid: int) -> None:
+    """Ask the kernel to kill this process first when memory runs out."""
+    with contextlib.suppress(OSError):
+        (_PROCESSES / f"{pid}/oom_score_adj").write_bytes(b"1000")
+
+
+def _read(path: Path) -> str:
+    try:
+        return path.read_bytes().decode(errors="surrogateescape")
+    except OSError:
+        return ""
+
+
+def _unescaped(path: str) -> str:
+    return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), path)

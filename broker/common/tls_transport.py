@@ -1,0 +1,296 @@
+"""The server's side of TLS, for ports with many connections.
+
+The event loop's own TLS keeps three buffers for each connection: 256 KiB for reads, and OpenSSL's
+two memory BIOs, which grow to their largest content and never shrink. Here, all connections read
+into one buffer, and a BIO never contains more than one record.
+
+The transport reads about as much from the socket as its protocol can take. A connection that pauses
+therefore keeps little, and it receives all data before it learns that the peer has closed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import ssl
+import threading
+from collections.abc import Callable
+from typing import Any, Final, cast
+
+RECORD_BYTES: Final = 16 * 1024
+"""The most plaintext in one record (RFC 8446, section 5.1)."""
+_ENCRYPTED_BYTES: Final = RECORD_BYTES + 128
+"""Enough for such a record with the usual suites. A longer one takes two steps."""
+READ_BYTES_MAX: Final = 256 * 1024
+_RECORDS_AT_ONCE: Final = 64
+CLOSE_SECONDS_MAX: Final = 30.0
+"""How long a closed connection waits until its peer has received the rest."""
+
+
+class _Buffers(threading.local):
+    """Of all connections of one event loop. Nothing stays in them after a callback."""
+
+    def __init__(self) -> None:
+        self.encrypted = memoryview(bytearray(READ_BYTES_MAX + _ENCRYPTED_BYTES))
+        self.plain = memoryview(bytearray(4 * RECORD_BYTES))
+
+
+_buffers: Final = _Buffers()
+
+
+async def accept(
+    make_protocol: Callable[[], asyncio.BaseProtocol],
+    client: socket.socket,
+    context: ssl.SSLContext | None,
+    seconds_max: float,
+) -> asyncio.Transport:
+    """Take over an accepted socket, and do the handshake unless `context` is None.
+
+    Raises ssl.SSLError if the handshake fails, and OSError if the peer leaves or is too slow.
+    """
+    loop = asyncio.get_running_loop()
+    if context is None:
+        return (await loop.connect_accepted_socket(make_protocol, client))[0]
+    handshake: asyncio.Future[Exception | None] = loop.create_future()
+    _, tls = await loop.connect_accepted_socket(
+        lambda: TlsTransport(make_protocol(), context, handshake), client
+    )
+    try:
+        async with asyncio.timeout(seconds_max):
+            if (error := await handshake) is not None:
+                raise error
+    except BaseException:
+        tls.abort()
+        raise
+    return tls
+
+
+class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
+    """The protocol of a plain transport, and the transport of `protocol`.
+
+    `handshake` receives the error, or None. Only in that case is `protocol` connected.
+    """
+
+    def __init__(
+        self,
+        protocol: asyncio.BaseProtocol,
+        context: ssl.SSLContext,
+        handshake: asyncio.Future[Exception | None],
+    ) -> None:
+        self._loop = handshake.get_loop()
+        self._protocol: Any = protocol
+        self._is_buffered = isinstance(protocol, asyncio.BufferedProtocol)
+        self._handshake: asyncio.Future[Exception | None] | None = handshake
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        # The public methods only call these, which would cost a Python call for each record.
+        self._openssl = cast(Any, self._tls)._sslobj
+        self._encrypted = _buffers.encrypted
+        self._plain: asyncio.Transport
+        self._rest = b""
+        """Received before a pause, and not yet in `_incoming`."""
+        self._last_write_bytes = 0
+        self._is_paused = False
+        self._is_closing = False
+        self._closing_timer: asyncio.TimerHandle | None = None
+
+    # --- as a protocol ---
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._plain = cast(asyncio.Transport, transport)
+        self._descriptor: int = transport.get_extra_info("socket").fileno()
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        if self._handshake is not None or self._is_closing:
+            return self._encrypted[:_ENCRYPTED_BYTES]
+        space = self._protocol.get_buffer(-1) if self._is_buffered else _buffers.plain
+        return self._encrypted[: len(space) + _ENCRYPTED_BYTES]
+
+    def buffer_updated(self, nbytes: int) -> None:
+        if self._is_closing:
+            return
+        if self._handshake is None:
+            self._deliver(self._encrypted[:nbytes])
+        else:
+            self._shake_hands(self._encrypted[:nbytes])
+
+    def eof_received(self) -> bool:
+        return False
+
+    def pause_writing(self) -> None:
+        if self._handshake is None:
+            self._protocol.pause_writing()
+
+    def resume_writing(self) -> None:
+        if self._handshake is None:
+            self._protocol.resume_writing()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        protocol, self._protocol = self._protocol, None
+        self._is_closing, self._rest = True, b""
+        if self._closing_timer is not None:
+            self._closing_timer.cancel()
+        if self._handshake is None:
+            protocol.connection_lost(exc)
+            return
+        # The traceback of the error refers to this object until the next garbage collection.
+        del self._tls, self._openssl, self._incoming, self._outgoing
+        if not self._handshake.done():
+            self._handshake.set_result(exc or ConnectionResetError())
+
+    def _shake_hands(self, data: memoryview) -> None:
+        assert self._handshake is not None
+        if self._handshake.done():  # it has failed, or was cancelled
+            return
+        self._incoming.write(data)
+        try:
+            self._tls.do_handshake()
+        except ssl.SSLWantReadError:
+            self._plain.write(self._outgoing.read())
+        except ssl.SSLError as error:
+            self._handshake.set_result(error)
+        else:
+            self._plain.write(self._outgoing.read())
+            self._handshake.set_result(None)
+            self._handshake = None
+            self._protocol.connection_made(self)
+            self._deliver(data[:0])
+
+    def _deliver(self, data: memoryview) -> None:
+        """Decrypt what OpenSSL has and then `data`, until the protocol pauses."""
+        incoming, openssl, protocol = self._incoming, self._openssl, self._protocol
+        has_more = True
+        while has_more and not self._is_paused and not self._is_closing:
+            space = protocol.get_buffer(-1) if self._is_buffered else _buffers.plain
+            size, filled = len(space), 0
+            has_ended = False
+            while has_more and filled < size:
+                if data:
+                    data = data[incoming.write(data[: _ENCRYPTED_BYTES - incoming.pending]) :]
+                try:
+                    count = openssl.read(size - filled, space[filled:] if filled else space)
+                except ssl.SSLWantReadError:
+                    has_more = bool(data)
+                    continue
+                except ssl.SSLError:
+                    self.abort()
+                    return
+                if not count:
+                    has_ended = True
+                    break
+                filled += count
+                has_more = bool(data or incoming.pending or (filled == size and openssl.pending()))
+            if filled and self._is_buffered:
+                protocol.buffer_updated(filled)
+            elif filled:
+                protocol.data_received(space[:filled].tobytes())
+            if has_ended and not self._is_paused:  # else the next read finds the end again
+                self._on_close_notify()
+        if data:
+            self._rest = data.tobytes()
+        if self._outgoing.pending and not self.is_closing():  # OpenSSL responds to some messages
+            if self._plain.get_write_buffer_size() > 16 * READ_BYTES_MAX:
+                self.abort()
+            else:
+                self._plain.write(self._outgoing.read())
+
+    def _on_close_notify(self) -> None:
+        self._protocol.eof_received()
+        self.close()
+        self._plain.close()
+
+    # --- as a transport ---
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        if name == "ssl_object":
+            return self._tls
+        if name == "sslcontext":
+            return self._tls.context
+        return self._plain.get_extra_info(name, default)
+
+    def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
+        if self._is_closing or self._plain.is_closing() or not data:
+            return
+        self._last_write_bytes = 0
+        encrypt, take = self._openssl.write, self._outgoing.read
+        try:
+            if len(data) <= RECORD_BYTES:
+                encrypt(data)
+                self._plain.write(take())
+                return
+            view, records = memoryview(data), []
+            for start in range(0, len(view), RECORD_BYTES):
+                encrypt(view[start : start + RECORD_BYTES])
+                records.append(take())
+        except ssl.SSLError:
+            self.abort()
+        else:
+            self._send(records)
+
+    def _send(self, records: list[bytes]) -> None:
+        """The plain transport gets only what the socket refuses. If its first attempt is short and
+        its second succeeds, it reports an empty buffer, but keeps all until the end of the turn."""
+        if not self._plain.get_write_buffer_size():
+            with contextlib.suppress(OSError):  # the plain transport meets the error again
+                while records:
+                    sent = os.writev(self._descriptor, records[:_RECORDS_AT_ONCE])
+                    while records and sent >= len(records[0]):
+                        sent -= len(records.pop(0))
+                    if sent:
+                        records[0] = records[0][sent:]
+        if records:
+            self._last_write_bytes = sum(map(len, records))
+            self._plain.writelines(records)
+
+    def get_write_buffer_size(self) -> int:
+        """The plain transport frees the records of a write only when it has sent them all."""
+        unsent_bytes = self._plain.get_write_buffer_size()
+        return unsent_bytes and max(unsent_bytes, self._last_write_bytes)
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        self._plain.set_write_buffer_limits(high, low)
+
+    def pause_reading(self) -> None:
+        if not self.is_closing():
+            self._is_paused = True
+            self._plain.pause_reading()
+
+    def resume_reading(self) -> None:
+        if self._is_paused:
+            self._is_paused = False
+            self._loop.call_soon(self._resume)
+
+    def _resume(self) -> None:
+        """The socket stays paused until the protocol has all earlier data."""
+        rest, self._rest = self._rest, b""
+        try:
+            self._deliver(memoryview(rest))
+        except Exception:
+            self.abort()
+            raise
+        if not self._is_paused and not self.is_closing():
+            self._plain.resume_reading()
+
+    def is_closing(self) -> bool:
+        return self._is_closing or self._plain.is_closing()
+
+    def close(self) -> None:
+        """Discard what arrives until the peer closes too. Unread bytes would cause a reset, with
+        which the peer could lose the last response."""
+        was_closing, self._is_closing = self.is_closing(), True
+        if was_closing:
+            return
+        self._closing_timer = self._loop.call_later(CLOSE_SECONDS_MAX, self.abort)
+        self._incoming.read()
+        with contextlib.suppress(ssl.SSLError):
+            self._tls.unwrap()
+        self._plain.write(self._outgoing.read())
+        if not self._plain.is_closing():
+            self._plain.resume_reading()
+            self._plain.write_eof()
+
+    def abort(self) -> None:
+        self._is_closing = True
+        self._plain.abort()

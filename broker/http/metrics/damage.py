@@ -1,0 +1,78 @@
+"""Damage on the disks, its repair, and the scrubber."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+
+from broker.http.metrics.families import Family, with_series
+from broker.repair.service import RepairService
+from broker.repair.status import RangeState
+from storage.scrubbing.scrubber import Scrubber
+
+
+def damage_families(scrubber: Scrubber, repair: RepairService) -> Iterator[Family]:
+    scrubs = {one.directory.path: one for one in scrubber.directories}
+    states = {path: one.current() for path, one in scrubs.items()}
+
+    def by_directory(
+        kind: type[CounterMetricFamily | GaugeMetricFamily],
+        name: str,
+        description: str,
+        values: dict[str, float],
+    ) -> Family:
+        family = kind(name, description, labels=["directory"])
+        for path in scrubs:
+            family.add_metric([path], values.get(path, 0))
+        return family
+
+    yield by_directory(
+        CounterMetricFamily,
+        "ottla_damage_found",
+        "Damaged ranges, indexes and other files that a reader or the scrubber found.",
+        {path: one.directory.damage_count for path, one in scrubs.items()},
+    )
+    yield by_directory(
+        GaugeMetricFamily,
+        "ottla_damage_recent_places",
+        "Damaged ranges and files that were found within 30 days, also before a restart.",
+        {path: one.damage_count for path, one in states.items()},
+    )
+    yield by_directory(
+        CounterMetricFamily,
+        "ottla_damage_repaired_ranges",
+        "Damaged ranges that were repaired from a replica or the archive.",
+        {path: one.repaired for path, one in repair.counts.items()},
+    )
+    yield by_directory(
+        CounterMetricFamily,
+        "ottla_damage_given_up_ranges",
+        "Damaged ranges whose loss an operator accepted.",
+        {path: one.given_up for path, one in repair.counts.items()},
+    )
+    ranges = Counter(one.state for one in repair.ranges())
+    yield with_series(
+        GaugeMetricFamily(
+            "ottla_damaged_ranges",
+            "Ranges of offsets that this broker cannot serve: repairing, waiting or no_copy.",
+            labels=["state"],
+        ),
+        [([state.value], ranges[state]) for state in RangeState],
+    )
+    yield by_directory(
+        CounterMetricFamily,
+        "ottla_scrub_read_bytes",
+        "Bytes that the scrubber has read.",
+        {path: one.read_bytes for path, one in scrubs.items()},
+    )
+    yield by_directory(
+        GaugeMetricFamily,
+        "ottla_scrub_age_seconds",
+        "Time since the last complete scrub of a log directory ended, or since its first use.",
+        {path: (one.time_ms - (one.finished_ms or 0)) / 1000 for path, one in states.items()},
+    )
+    yield CounterMetricFamily(
+        "ottla_scrub_cpu_seconds", "CPU time of the scrubber.", scrubber.cpu_limit.spent_ms / 1000
+    )

@@ -1,0 +1,181 @@
+"""Measures the memory of a node and its child processes, and keeps it below the limit.
+
+    free memory            the node
+    any                    lets requests and responses take a quarter of it each
+    below the reserve      is *short*: it empties caches, and what can wait does not grow
+    below half of that     closes the connections that hold most, and ends a large child process
+
+Replication, the quorum and small requests are never held back. The node starts each of its child
+processes again when it needs it, and none of them has state that could be lost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final, Protocol, TypeVar
+
+from broker.common import memory_use
+from broker.common.settings.node import MemorySettings
+from broker.server.settings.memory import LIMIT_SETTING
+from ottla.core.clock import Clock
+from ottla.core.problems import Problem, ProblemKind
+from storage.buffers import return_freed_memory
+from storage.memory import MIB, REPORTED_MS, UNLIMITED, MemoryBudget
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+MEASURE_MS: Final = 100
+SURVEY_MS: Final = 2_000
+"""How often the limit is read, since a container can be resized, and the children are listed."""
+RESERVE_BYTES_MAX: Final = 256 * MIB
+FREE_CACHES_MS: Final = 2_000
+TRIM_MS: Final = 10_000
+TRIM_BYTES: Final = 32 * MIB
+"""Freed memory is returned to the system if the process has grown by this much."""
+
+
+class Clients(Protocol):
+    """broker.api.network.listener.Server."""
+
+    def fit_to_memory(self) -> None: ...
+    async def shed(self, wanted_bytes: int) -> int: ...
+
+
+class MemoryWatch:
+    """Sets the attributes of `budget`."""
+
+    def __init__(self, settings: MemorySettings, budget: MemoryBudget, clock: Clock) -> None:
+        self._settings = settings
+        self._budget = budget
+        self._clock = clock
+        self.clients: Clients | None = None
+        self._container: tuple[memory_use.Cgroup, int] | None = None
+        self._children: list[int] = []
+        self._limit_bytes = UNLIMITED
+        """Of the container or the setting, whichever leaves less."""
+        self._is_of_container = False
+        self._survey_ms = self._free_caches_ms = self._trim_ms = self._reported_ms = clock.now_ms()
+        """When each is due, and until when the last shortage is reported."""
+        self._trimmed_bytes = memory_use.process_bytes(os.getpid())
+        # The default pool may be full of threads that wait for a disk.
+        self._thread = ThreadPoolExecutor(1, "memory")
+
+    async def run(self) -> None:
+        """Repeat `check` until cancelled."""
+        checking: asyncio.Task[None] | None = None
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                is_limited = self._budget.limit_bytes != UNLIMITED
+                await asyncio.sleep((MEASURE_MS if is_limited else SURVEY_MS) / 1000)
+                if checking is None or checking.done():
+                    checking = tasks.create_task(self.check())
+                else:  # a check takes several turns, and those are long when many clients are busy
+                    self._measure()
+
+    async def check(self) -> None:
+        """Measure once, and act. The first call sets the limit."""
+        budget, now_ms = self._budget, self._clock.now_ms()
+        if now_ms >= self._survey_ms:
+            await self._survey()
+        self._measure()
+        reserve_bytes = min(self._limit_bytes // 6, RESERVE_BYTES_MAX)
+        enough_bytes = reserve_bytes * 5 // 4 if budget.is_short else reserve_bytes
+        if budget.free_bytes < enough_bytes and now_ms >= self._free_caches_ms:
+            self._free_caches_ms = now_ms + FREE_CACHES_MS
+            budget.free_caches()
+            await self._trim()
+        elif now_ms >= self._trim_ms:
+            self._trim_ms = now_ms + TRIM_MS
+            if memory_use.process_bytes(os.getpid()) > self._trimmed_bytes + TRIM_BYTES:
+                await self._trim()
+        budget.is_short = budget.free_bytes < enough_bytes
+        if budget.is_short:
+            self._reported_ms = now_ms + REPORTED_MS
+        if budget.free_bytes < reserve_bytes // 2:
+            await self._take_back(reserve_bytes - budget.free_bytes)
+
+    def problems(self) -> Iterator[Problem]:
+        if self._clock.now_ms() >= self._reported_ms or self._limit_bytes == UNLIMITED:
+            return
+        user, limit = ("the node", LIMIT_SETTING)
+        if self._is_of_container:
+            user, limit = ("the node's container", "the container's memory limit")
+        effect = (
+            "so the node slows clients, and refuses new groups and more connections"
+            if self._budget.is_short
+            else f"and was near the limit within the last {REPORTED_MS // 1000} s"
+        )
+        yield Problem(
+            ProblemKind.MEMORY_SHORT,
+            f"{user} uses {self._budget.used_bytes // MIB} of {self._limit_bytes // MIB} MiB of "
+            f"memory, {effect}",
+            f"raise {limit}, add brokers, or limit connections with 'ottla config set "
+            "max.connections.per.ip=N --all-brokers'",
+        )
+
+    async def _survey(self) -> None:
+        self._survey_ms = self._clock.now_ms() + SURVEY_MS
+        self._container = await self._in_thread(memory_use.limiting_cgroup)
+        container_bytes = None if self._container is None else self._container[1]
+        limit_bytes = self._settings.node_bytes(container_bytes)
+        if limit_bytes not in (self._budget.limit_bytes, UNLIMITED):
+            logger.info("this node keeps within %d MiB of memory", limit_bytes // MIB)
+        self._budget.limit_bytes = limit_bytes
+        known, self._children = self._children, await self._in_thread(_children)
+        for pid in {*self._children} - {*known}:
+            memory_use.prefer_to_kill(pid)
+
+    def _measure(self) -> None:
+        found = []
+        if self._container is not None:
+            found.append((self._container[1], self._container[0].used_bytes(), True))
+        if self._settings.limit_bytes or not found:
+            own_bytes = sum(map(memory_use.process_bytes, (os.getpid(), *self._children)))
+            found.append((self._settings.limit_bytes or UNLIMITED, own_bytes, False))
+        self._limit_bytes, used, self._is_of_container = min(found, key=lambda f: f[0] - f[1])
+        self._budget.used_bytes, self._budget.free_bytes = used, self._limit_bytes - used
+        if self.clients is not None:
+            self.clients.fit_to_memory()
+
+    async def _in_thread(self, function: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, function)
+
+    async def _trim(self) -> None:
+        await self._in_thread(return_freed_memory)
+        self._trimmed_bytes = memory_use.process_bytes(os.getpid())
+        self._measure()
+
+    async def _take_back(self, wanted_bytes: int) -> None:
+        if self._end_child_above(self._budget.limit_bytes // 4):
+            return
+        shed_bytes = 0 if self.clients is None else await self.clients.shed(wanted_bytes)
+        if shed_bytes:
+            await asyncio.sleep(0)  # the connections free their buffers in the next turn
+            await self._trim()
+        if shed_bytes < wanted_bytes // 2:
+            self._end_child_above(wanted_bytes // 4)
+
+    def _end_child_above(self, size_bytes: int) -> bool:
+        """Kubernetes lets the kernel kill all processes of a container, so the node acts first."""
+        children = _children()  # an id of the last survey may belong to another process by now
+        size, pid = max(((memory_use.process_bytes(one), one) for one in children), default=(0, 0))
+        if size <= size_bytes:
+            return False
+        logger.warning(
+            "memory is short: ending child process %d, which uses %d MiB", pid, size // MIB
+        )
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+        return True
+
+
+def _children() -> list[int]:
+    return memory_use.descendants(os.getpid())

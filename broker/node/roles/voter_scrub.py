@@ -1,0 +1,78 @@
+"""When a controller checks its files (controller/quorum/voter_files.py).
+
+The files are small, so a check each minute costs little. It needs no stored position, and no
+command has to reach a controller that is no broker.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from ottla.core.clock import Clock
+from ottla.core.problems import Problem, ProblemKind
+from storage.scrubbing.limits import RATE_MIN
+from storage.scrubbing.state import ScrubState, load_state
+from storage.vfs import Vfs, replace_file
+
+if TYPE_CHECKING:
+    from controller.quorum.voter_files import VoterFiles
+
+STATE_NAME: Final = "voter.damage"
+"""Written only after damage. Not `scrub.state`: a log directory may be the same folder."""
+INTERVAL_MS_MAX: Final = 60_000
+REWRITE_MS_MAX: Final = 10_000
+POLL_MS: Final = 50
+
+
+class VoterScrub:
+    def __init__(self, files: VoterFiles, folder: str, vfs: Vfs, clock: Clock) -> None:
+        self._files = files
+        self._folder = folder
+        self._path = f"{folder}/{STATE_NAME}"
+        self._vfs = vfs
+        self._clock = clock
+        self._state = ScrubState(clock.timestamp_ms())
+        self._lock = asyncio.Lock()
+        self._error = ""
+
+    async def run(self, interval_ms: int) -> None:
+        """Run until cancelled. An interval of 0 turns the checks off, but for those on request."""
+        while True:
+            async with self._lock:
+                await self._load()  # an operator may have deleted the file
+            pause_ms = min(interval_ms or INTERVAL_MS_MAX, INTERVAL_MS_MAX)
+            await asyncio.sleep(max(pause_ms / 1000, self._files.read_bytes / RATE_MIN))
+            if interval_ms:
+                try:
+                    await self.scrub()
+                except OSError as error:
+                    self._error = str(error)
+
+    async def scrub(self) -> None:
+        """Check the files, and wait until they are repaired. OSError if either fails."""
+        async with self._lock:
+            if damaged := await asyncio.to_thread(self._files.scrub):
+                await self._load()
+                self._state.note_damage(len(damaged))
+                await asyncio.to_thread(replace_file, self._vfs, self._path, self._state.encode())
+        for _ in range(REWRITE_MS_MAX // POLL_MS):
+            if not self._files.is_rewrite_due:
+                self._error = ""
+                return
+            await asyncio.sleep(POLL_MS / 1000)
+        raise OSError(f"a damaged file of {self._folder} cannot be written anew")
+
+    async def _load(self) -> None:
+        timestamp_ms = self._clock.timestamp_ms()
+        self._state = await asyncio.to_thread(load_state, self._vfs, self._path, timestamp_ms)
+
+    def problems(self) -> Iterator[Problem]:
+        yield from self._state.disk_problems(self._folder, f"delete {self._path}")
+        if self._error:
+            yield Problem(
+                ProblemKind.SCRUB_OVERDUE,
+                f"the last scrub of {self._folder} is incomplete ({self._error})",
+                "check its disk and its free space before you restart this controller",
+            )

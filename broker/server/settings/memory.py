@@ -1,0 +1,70 @@
+"""Fits the defaults of a node's settings to its memory limit. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from broker.common.settings.declared import values
+from broker.common.settings.loading import Loaded, with_values
+from broker.server.settings import NodeSettings
+from storage.memory import MIB, UNLIMITED, MemoryBudget, Use
+
+LIMIT_SETTING: Final = "ottla.memory.limit.bytes"
+BROKER_BYTES_MIN: Final = 256 * MIB
+
+_FITTED: Final = {
+    "queued.max.request.bytes": (Use.REQUESTS, 1),
+    "socket.request.max.bytes": (Use.REQUESTS, 1),
+    "log.cleaner.dedupe.buffer.size": (Use.KEY_MAP, 1),
+    "ottla.archive.cache.bytes": (Use.ARCHIVE_CACHE, 1),
+    "ottla.producer.state.max.entries": (Use.PRODUCER_STATE, 600),
+}
+"""The kind of buffer that each setting bounds, and the bytes for each unit of its value."""
+
+
+def fit_to_memory(
+    loaded: Loaded[NodeSettings], container_bytes: int | None, nodes: int
+) -> Loaded[NodeSettings]:
+    """Lower the defaults for one of `nodes` in a container. Warn of values that cannot fit."""
+    memory = replace(loaded.settings.memory, nodes=nodes)
+    settings = replace(loaded.settings, memory=memory)
+    limit_bytes = memory.node_bytes(container_bytes)
+    if limit_bytes == UNLIMITED or not settings.identity.is_broker:
+        return replace(loaded, settings=settings)
+    budget, given = MemoryBudget(limit_bytes), values(settings)
+    fitting = {name: budget.count_for(*use) for name, use in _FITTED.items()}
+    above = [name for name in fitting if given[name] > fitting[name]]
+    lowered = {name: fitting[name] for name in above if name not in loaded.sources}
+    kept = [name for name in above if name in loaded.sources]
+    warnings = []
+    if (needed := sum(given[name] * _FITTED[name][1] for name in kept)) > limit_bytes // 2:
+        advice = ", ".join(f"{name} to {fitting[name]}" for name in kept)
+        warnings.append(
+            f"the settings allow buffers of {needed // MIB} MiB, too much for this node's "
+            f"{limit_bytes // MIB} MiB of memory; raise the memory limit, or lower {advice}"
+        )
+    if container_bytes is not None and memory.limit_bytes * nodes > container_bytes:
+        warnings.append(
+            f"{LIMIT_SETTING} is {limit_bytes // MIB} MiB, but the container has only "
+            f"{container_bytes // nodes // MIB} MiB for this node; lower or remove the setting"
+        )
+    if limit_bytes < BROKER_BYTES_MIN:
+        warnings.append(
+            f"this broker has {limit_bytes // MIB} MiB of memory, which suffices only for light "
+            f"loads; allow it at least {BROKER_BYTES_MIN // MIB} MiB"
+        )
+    settings = with_values(settings, lowered)
+    replication = settings.replication
+    credit_bytes = budget.bytes_for(Use.REPLICATION_CREDIT, replication.credit_bytes)
+    replication = replace(
+        replication,
+        tail_bytes=budget.bytes_for(Use.REPLICATION_TAILS, replication.tail_bytes),
+        # One partition must leave credit for the others.
+        credit_bytes=max(credit_bytes, 2 * replication.partition_credit_bytes),
+    )
+    return replace(
+        loaded,
+        settings=replace(settings, replication=replication, remarks=(*settings.remarks, *warnings)),
+        sources={**loaded.sources, **dict.fromkeys(lowered, "the memory limit")},
+    )
