@@ -83,6 +83,7 @@ if TYPE_CHECKING:
         quotas,
         reassignments,
         record_deletion,
+        scrub,
         share_admin,
         transactions,
         users,
@@ -94,6 +95,7 @@ if TYPE_CHECKING:
         RestoreRequest,
         TopicProgress,
     )
+    from ottla.core.scrub import DamagedRange, ScrubStatus
 else:
     acls = _LazyModule("acls")
     backup = _LazyModule("backup")
@@ -101,6 +103,7 @@ else:
     group_admin = _LazyModule("group_admin")
     quorum = _LazyModule("quorum")
     quotas = _LazyModule("quotas")
+    scrub = _LazyModule("scrub")
     reassignments = _LazyModule("reassignments")
     record_deletion = _LazyModule("record_deletion")
     share_admin = _LazyModule("share_admin")
@@ -641,6 +644,63 @@ class Admin(ClientContext):
         """Let retention apply to restored topics, by default to all that are finished. Return their
         names."""
         return backup.release(self._cluster, topics, validate_only)
+
+    def scrub_status(
+        self, topic: str | None = None, broker_id: int | None = None
+    ) -> list[ScrubStatus]:
+        """The scrubs and the damaged ranges of each broker. In the results of all methods about
+        scrubs, a broker that cannot be asked has an `error` and no directories."""
+        return self._scrub("status", topic, broker_id, validate_only=True)
+
+    def start_scrub(
+        self, topic: str | None = None, broker_id: int | None = None, *, validate_only: bool = False
+    ) -> list[ScrubStatus]:
+        """Let the brokers read their replicas from the disk, and repair them. Does not wait."""
+        if topic is not None:
+            self._cluster.topic(topic, wait_ms=1_000)
+        return self._scrub("start", topic, broker_id, validate_only=validate_only)
+
+    def stop_scrub(
+        self, broker_id: int | None = None, *, validate_only: bool = False
+    ) -> list[ScrubStatus]:
+        """End the requested scrubs, and pause the scheduled one for a day."""
+        return self._scrub("stop", None, broker_id, validate_only=validate_only)
+
+    def reset_damage_count(
+        self, broker_id: int | None = None, *, validate_only: bool = False
+    ) -> list[ScrubStatus]:
+        """Forget how often the disks have damaged data."""
+        return self._scrub("reset-count", None, broker_id, validate_only=validate_only)
+
+    def give_up_damage(
+        self,
+        topic: str,
+        partition: int,
+        offset: int,
+        *,
+        force: bool = False,
+        marker: str | None = None,
+        validate_only: bool = False,
+    ) -> list[DamagedRange]:
+        """Accept the loss of the damaged range that contains `offset`, and return its parts that a
+        last repair did not save. `force`: even if a replica is absent. `marker`: "commit" or
+        "abort" (the default), for a transaction whose lost marker no replica has read.
+        ProtocolError RESOURCE_NOT_FOUND: there is no such range."""
+        return scrub.give_up(
+            self._cluster,
+            topic,
+            partition,
+            offset,
+            force=force,
+            marker=marker,
+            validate_only=validate_only,
+        )
+
+    def _scrub(
+        self, action: str, topic: str | None, broker_id: int | None, *, validate_only: bool
+    ) -> list[ScrubStatus]:
+        registered = [one.broker_id for one in self.describe_cluster(include_fenced=True).brokers]
+        return scrub.on_each(self._cluster, registered, action, topic, broker_id, validate_only)
 
     def _server_timeout_ms(self) -> int:
         return max(1, self._options.request_timeout_ms - _DEADLINE_MARGIN_MS)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
+from ottla.client.calls import call
 from ottla.client.cluster import Cluster
-from ottla.client.configs import ConfigOperation, ResourceKind
-from ottla.client.errors import ConnectionLostError, UnsupportedApiError, protocol_error
+from ottla.client.errors import ConnectionLostError
 from ottla.core.archive_names import ARCHIVE, ARGUMENTS
 from ottla.core.backup import (
     Action,
@@ -19,19 +18,9 @@ from ottla.core.backup import (
     RestoreRequest,
     Selection,
     TopicProgress,
-    as_json,
     from_json,
 )
-from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from ottla.protocol.api import ApiKey
-from ottla.protocol.messages.incremental_alter_configs_request import (
-    AlterableConfig,
-    AlterConfigsResource,
-    IncrementalAlterConfigsRequest,
-)
-from ottla.protocol.messages.incremental_alter_configs_response import (
-    IncrementalAlterConfigsResponse,
-)
+from ottla.core.errors import ErrorCode, ProtocolError
 
 T = TypeVar("T")
 
@@ -89,50 +78,32 @@ def _call(
     broker_id: int | None = None,
 ) -> T:
     """Call a broker, by default the archive coordinator, which has the lowest id."""
-    given = as_json(arguments or Selection())
-    defaults = as_json(type(arguments or Selection())())
-    # Without the defaults, the call is short enough for the audit log.
-    text = json.dumps({name: value for name, value in given.items() if value != defaults[name]})
-    setting = AlterableConfig(ARGUMENTS, ConfigOperation.SET, text)
-    request = IncrementalAlterConfigsRequest(
-        [AlterConfigsResource(ResourceKind.BROKER, ARCHIVE + action, [setting])], validate_only
-    )
     timeout_ms = None if action in (Action.STATUS, Action.PROGRESS) else WORK_MS_MAX
 
-    def attempt() -> str | ProtocolError:
+    def attempt() -> Any:
         if broker_id is None:
             cluster.metadata([])
         node_id = min(cluster.brokers, default=-1) if broker_id is None else broker_id
-        entries = (
-            cluster.connection(node_id)
-            .request(
-                ApiKey.INCREMENTAL_ALTER_CONFIGS,
-                request,
-                IncrementalAlterConfigsResponse,
-                timeout_ms,
+        try:
+            return call(
+                cluster.connection(node_id),
+                ARCHIVE + action,
+                ARGUMENTS,
+                arguments or Selection(),
+                validate_only=validate_only,
+                timeout_ms=timeout_ms,
+                if_unknown=f"broker {node_id} knows no archive; backup and restore need Ottla 0.3 "
+                "or later",
             )
-            .responses
-        )
-        if not entries or not entries[0].error_code:
-            return "".join(entry.error_message or "" for entry in entries)
-        code, message = entries[0].error_code, entries[0].error_message or ""
-        if ARCHIVE + action in message:
-            raise UnsupportedApiError(
-                f"broker {node_id} knows no archive; backup and restore need Ottla 0.3 or later"
-            )
-        error = protocol_error(code, "" if message else "the archive", message)
-        if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
-            return error  # the broker has retried its store already
-        raise error
+        except ProtocolError as error:
+            if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
+                return error  # the broker has retried its store already
+            raise
 
     found = attempt() if broker_id is not None else cluster.retry(f"backup {action}", attempt)
     if isinstance(found, ProtocolError):
         raise found
-    try:
-        value: Any = json.loads(found)
-    except ValueError as error:
-        raise DecodeError(f"the broker's response to '{action}' is not JSON") from error
-    return from_json(result, value)
+    return from_json(result, found)
 
 
 def restore_progress(cluster: Cluster) -> list[TopicProgress]:

@@ -102,7 +102,7 @@ class ConsumerRecord:
 class _Partition:
     """One assigned partition."""
 
-    __slots__ = ("failing_since_ms", "key", "position", "records", "start")
+    __slots__ = ("damaged_at", "failing_since_ms", "key", "position", "records", "start")
 
     def __init__(self, key: TopicPartition, start: int) -> None:
         self.key = key
@@ -111,6 +111,8 @@ class _Partition:
         self.position: int | None = start if start >= 0 else None
         self.records: Iterator[ConsumerRecord] | None = None
         self.failing_since_ms: int | None = None
+        self.damaged_at: int | None = None
+        """The position at which a checksum was wrong. Those records are fetched once more."""
 
     @property
     def subject(self) -> str:
@@ -158,10 +160,13 @@ class Fetcher:
         self._retry_at_ms = 0
         self._delay_ms = 0
         self._looked_ms = 0
+        self._error: OttlaError | None = None
+        """Of one partition. It waits so that no records of others are dropped."""
 
     def assign(self, starts: Mapping[TopicPartition, int]) -> None:
         """Replace the assignment; values are offsets or `OffsetSpec`s."""
         self._partitions = {key: _Partition(key, start) for key, start in starts.items()}
+        self._error = None
 
     def seek(self, key: TopicPartition, start: int) -> bool:
         """Continue at an offset or an `OffsetSpec`. Return False if the partition is not
@@ -169,6 +174,7 @@ class Fetcher:
         if key not in self._partitions:
             return False
         self._partitions[key] = _Partition(key, start)
+        self._error = None
         return True
 
     def assigned(self) -> list[TopicPartition]:
@@ -182,12 +188,21 @@ class Fetcher:
             if partition.position is not None
         }
 
+    def check_readable(self) -> None:
+        """Raise DeadlineError if the last fetch of a partition has failed."""
+        for partition in self._partitions.values():
+            if partition.failing_since_ms is not None:
+                raise DeadlineError(
+                    f"offset {partition.position} of {partition.subject} cannot be read now; "
+                    "try again, or run 'ottla doctor'"
+                )
+
     def poll(self, max_records: int, wait_ms: int) -> list[ConsumerRecord]:
         """Return up to `max_records` records as soon as there are any, or none after `wait_ms`.
 
         ProtocolError: an error that is not retriable, or an offset that no longer exists while
         `reset` is None. DeadlineError: a partition could not be read for the client's whole
-        deadline. DecodeError: records are damaged.
+        deadline. DecodeError: records are damaged. No error skips a record.
         """
         now_ms = self._cluster.now_ms()
         deadline_ms = now_ms + wait_ms
@@ -213,7 +228,19 @@ class Fetcher:
         self._looked_ms = self._cluster.now_ms()
 
     def _take(self, max_records: int) -> list[ConsumerRecord]:
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
         records: list[ConsumerRecord] = []
+        try:
+            self._take_into(records, max_records)
+        except OttlaError as failure:
+            if not records:
+                raise
+            self._error = failure  # the positions are behind `records` already
+        return records
+
+    def _take_into(self, records: list[ConsumerRecord], max_records: int) -> None:
         for key, partition in list(self._partitions.items()):
             if partition.records is None:
                 continue
@@ -223,11 +250,10 @@ class Fetcher:
                 if len(records) >= max_records:
                     if not self._frugal:  # the next call begins with another partition
                         self._partitions[key] = self._partitions.pop(key)
-                    return records
+                    return
             partition.records = None
             if self._frugal:  # the next fetch begins with another partition
                 self._partitions[key] = self._partitions.pop(key)
-        return records
 
     def _resolve(self) -> None:
         """Turn "earliest" and "latest" into offsets."""
@@ -340,7 +366,10 @@ class Fetcher:
                 if partition is None or partition.position != flight.offsets.get(key):
                     continue
                 if data.error_code:
-                    self._take_error(partition, data)
+                    try:
+                        self._take_error(partition, data)
+                    except DeadlineError as late:
+                        self._error, partition.failing_since_ms = late, None
                     continue
                 partition.failing_since_ms = None
                 self._delay_ms = 0
@@ -405,6 +434,9 @@ class Fetcher:
             if header.size > len(data) - at:
                 break
             if not crc_matches(data, at, header):
+                if partition.damaged_at != partition.position:
+                    partition.damaged_at = partition.position
+                    return
                 raise DecodeError(
                     f"the records at offset {header.base_offset} of {partition.subject} "
                     "are damaged: their checksum does not match"

@@ -16,3 +16,6 @@ from typing import Final
 
 ARCHIVE: Final = "/archive/"
 ARGUMENTS: Final = "ottla.archive.arguments"
+SCRUB: Final = "/scrub/"
+"""A broker's scrubber is called in the same way (`ottla.core.scrub`)."""
+SCRUB_ARGUMENTS: Final = "ottla.scrub.arguments"

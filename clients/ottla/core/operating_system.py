@@ -49,7 +49,7 @@ _PARENT_POLL_SECONDS: Final = 0.02
 _PR_SET_PDEATHSIG: Final = 1
 _SYNC_FILE_RANGE_WAIT_AFTER: Final = 4
 _SYNC_FILE_RANGE_WRITE: Final = 2
-_DIRECT_BYTES: Final = 4_096
+DIRECT_BYTES: Final = 4_096
 _DESCRIPTOR_LIMITS: Final = (1 << 20, 245_760, 122_880, 61_440, 49_152, 24_576, 10_240, 4_096)
 """Includes the usual values of kern.maxfilesperproc on macOS."""
 
@@ -187,7 +187,7 @@ def write_directly(descriptor: int, data: memoryview, position: int) -> int:
 
     Return the number of bytes. 0: the file system cannot, or `data` or `position` is not aligned.
     """
-    size = len(data) - len(data) % _DIRECT_BYTES
+    size = len(data) - len(data) % DIRECT_BYTES
     if not (size and hasattr(os, "O_DIRECT")):
         return 0
     flags = _fcntl.fcntl(descriptor, _fcntl.F_GETFL)
@@ -201,6 +201,29 @@ def write_directly(descriptor: int, data: memoryview, position: int) -> int:
     finally:
         _fcntl.fcntl(descriptor, _fcntl.F_SETFL, flags)
     return count
+
+
+def open_for_direct_reads(descriptor: int, path: str) -> int | None:
+    """Return a second descriptor of an open file, for aligned reads past the page cache.
+
+    None: the file system cannot, or the file is not found under any name. On macOS, reads add
+    nothing to the cache, but still use what it has.
+    """
+    flags = os.O_RDONLY | getattr(os, "O_DIRECT", 0)
+    for name in (f"/proc/self/fd/{descriptor}", path):  # the first also finds a renamed file
+        try:
+            second = open_file(name, flags, 0)
+        except OSError as error:
+            if error.errno in (errno.EMFILE, errno.ENFILE):
+                raise
+            continue
+        with contextlib.suppress(OSError):
+            if os.path.sameopenfile(descriptor, second):
+                if hasattr(_fcntl, "F_NOCACHE"):
+                    _fcntl.fcntl(second, _fcntl.F_NOCACHE, 1)
+                return second
+        os.close(second)
+    return None
 
 
 def prefer_huge_pages(memory: mmap.mmap) -> None:

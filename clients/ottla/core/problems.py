@@ -24,6 +24,15 @@ class ProblemKind(Enum):
     """Partitions have no leader, and wait for a log directory that this broker lacks."""
     LOG_DAMAGED = "log_damaged"
     """Partitions have no leader, and their logs on this broker are damaged."""
+    RECORDS_DAMAGED = "records_damaged"
+    """A range of offsets is damaged on this broker, and could not be repaired so far."""
+    DISK_DAMAGES_DATA = "disk_damages_data"
+    SCRUB_OVERDUE = "scrub_overdue"
+    """No scrub of a folder has finished for two intervals, or the last one left something out."""
+    BYTES_SET_ASIDE = "bytes_set_aside"
+    """A start has cut bytes off a log that were no unfinished write."""
+    COMPACTION_WAITS = "compaction_waits"
+    """A leader has kept expired tombstones or markers for another replica for a long time."""
     DUPLICATE_NODE_ID = "duplicate_node_id"
     """Another process runs with the id of this node."""
     UNKNOWN_QUORUM = "unknown_quorum"
@@ -43,6 +52,8 @@ class ProblemKind(Enum):
     """Writes to a log directory have taken 200 ms or more for several seconds."""
     LOG_DIRECTORY_OFFLINE = "log_directory_offline"
     OUT_OF_DESCRIPTORS = "out_of_descriptors"
+    MEMORY_SHORT = "memory_short"
+    """The node is near its memory limit, and slows or refuses clients."""
     BROKER_UNREACHABLE = "broker_unreachable"
     """This broker cannot replicate with a broker that the controller reports as alive."""
     UNKNOWN_LOGS = "unknown_logs"
@@ -64,11 +75,17 @@ class ProblemKind(Enum):
 
 _WARNINGS: Final = frozenset(
     {
+        ProblemKind.RECORDS_DAMAGED,
+        ProblemKind.DISK_DAMAGES_DATA,
+        ProblemKind.SCRUB_OVERDUE,
+        ProblemKind.BYTES_SET_ASIDE,
+        ProblemKind.COMPACTION_WAITS,
         ProblemKind.DUPLICATE_NODE_ID,
         ProblemKind.UNKNOWN_QUORUM,
         ProblemKind.FOREIGN_CONTROLLER,
         ProblemKind.BROKER_UNREACHABLE,
         ProblemKind.DISK_SLOW,
+        ProblemKind.MEMORY_SHORT,
         ProblemKind.UNKNOWN_LOGS,
         ProblemKind.UNDELETED_LOG_MISSING,
         ProblemKind.LOG_SET_ASIDE,

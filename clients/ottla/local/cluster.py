@@ -437,6 +437,7 @@ class LocalCluster:
             file.write("# Written at every start from the plan of the cluster.\n")
             file.write(to_toml(self.plan.node_settings(node, folder.resolve())))
         arguments = ["--exit-with-parent"] if tied else []
+        arguments += ["--local-nodes", str(len(self.plan.nodes))]  # they share a memory limit
         if node.node_id not in self._initialised:
             arguments.append("--initialize")
             if self.plan.secure and node in self.plan.voters:

@@ -30,6 +30,9 @@ _POLL_SECONDS: Final = 0.01
 
 SECONDS_MAX: Final = 60.0
 _RETRY_SECONDS: Final = 0.05
+_AGEING_ROUNDS_MAX = 30
+_IDLE_ROUNDS_MAX = 8
+"""Replicas need a few messages to agree on removing a tombstone. An absent one never agrees."""
 
 
 class ClusterTime:
@@ -60,8 +63,13 @@ class ClusterTime:
 
     def age_logs(self) -> None:
         """Apply the moved time to the logs of all nodes, also of those that missed a jump."""
-        if self._jumps:
-            self._control.call_all("age_logs")
+        idle_rounds = 0
+        for _ in range(_AGEING_ROUNDS_MAX if self._jumps else 0):
+            results = [*filter(None, self._control.call_all("age_logs").values())]
+            idle_rounds = 0 if any(compacted for compacted, _ in results) else idle_rounds + 1
+            if idle_rounds == _IDLE_ROUNDS_MAX or not any(waits for _, waits in results):
+                return
+            time.sleep(0.02)
 
     def reset(self) -> None:
         if self._jumps:

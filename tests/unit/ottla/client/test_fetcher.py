@@ -176,6 +176,43 @@ def test_a_wrong_checksum(kafka: FakeKafka) -> None:
         fetcher.poll(2, 1000)
 
 
+def test_records_that_arrive_damaged_are_fetched_again(kafka: FakeKafka) -> None:
+    batches = kafka.topics["t"][0].batches
+    header, data = batches[1]
+    batches[1] = (header, data[:-1] + b"?")
+    fetcher = fetcher_of(kafka)
+    fetcher.assign({("t", 0): 0})
+    assert len(fetcher.poll(100, 1000)) == 2
+    batches[1] = (header, data)
+    assert len(read(fetcher)) == 8
+
+
+def test_the_records_before_an_unreadable_batch_are_returned_first(kafka: FakeKafka) -> None:
+    batches = kafka.topics["t"][0].batches
+    header, data = batches[1]
+    batches[1] = (header, data[:16] + b"\3" + data[17:])  # the magic byte
+    fetcher = fetcher_of(kafka)
+    fetcher.assign({("t", 0): 0})
+    assert len(fetcher.poll(100, 1000)) == 2
+    with pytest.raises(DecodeError):
+        fetcher.poll(100, 1000)
+    assert fetcher.positions() == {("t", 0): 2}
+
+
+def test_a_partition_that_keeps_failing_does_not_stop_the_others(kafka: FakeKafka) -> None:
+    kafka.topics["t"][1].leader_id = kafka.topics["t"][0].leader_id
+    kafka.errors[ApiKey.FETCH].extend([ErrorCode.REPLICA_NOT_AVAILABLE, ErrorCode.NONE] * 1000)
+    fetcher = fetcher_of(kafka, timeout_ms=2_000)
+    fetcher.assign({("t", 0): 0, ("t", 1): 0})
+    assert fetcher.poll(10, 1_000) == []
+    with pytest.raises(DeadlineError, match="offset 0 of partition 0 .* 'ottla doctor'"):
+        fetcher.check_readable()
+    with pytest.raises(DeadlineError, match="partition 0"):
+        fetcher.poll(10, 60_000)
+    kafka.append("t", 1, batch(b"other"))
+    assert [record.value for record in fetcher.poll(10, 1_500)] == [b"other"]
+
+
 def test_a_response_without_a_whole_batch(kafka: FakeKafka) -> None:
     fetcher = fetcher_of(kafka, partition_bytes=50)
     fetcher.assign({("t", 0): 0})

@@ -1,0 +1,98 @@
+"""What a client asks of a broker's scrubber, and what it receives.
+
+A call travels like one to the archive (archive_names.py), with the resource ``/scrub/ACTION``. It
+concerns only the broker that receives it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from ottla.core.problems import Problem, ProblemKind
+
+
+class Action(StrEnum):
+    """The result of GIVE_UP is each lost DamagedRange, or null without damage at that offset.
+    That of all others is the ScrubStatus afterwards."""
+
+    STATUS = "status"
+    START = "start"
+    STOP = "stop"
+    RESET_COUNT = "reset-count"
+    GIVE_UP = "give-up"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Arguments:
+    """A topic also limits the status to that topic. The other fields are for GIVE_UP."""
+
+    topic: str | None = None
+    partition: int | None = None
+    offset: int | None = None
+    force: bool = False
+    marker: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DamagedRange:
+    """Offsets that one replica cannot serve."""
+
+    topic: str
+    partition: int
+    base_offset: int
+    end_offset: int
+    """Exclusive."""
+    state: str
+    """`repairing`, `waiting` for a source that may have the records, or `no_copy`."""
+    reason: str = ""
+
+    def __str__(self) -> str:
+        return (
+            f"offsets {self.base_offset} to {self.end_offset - 1} of {self.topic}-{self.partition}"
+        )
+
+    def problem(self) -> Problem:
+        command = f"ottla scrub give-up {self.topic} {self.partition} {self.base_offset}"
+        if self.state == "no_copy":  # the same words on all replicas, which the doctor joins
+            cause = f"{self} are damaged, and no intact copy exists"
+            remedy = f"consumers wait there until '{command}' accepts the loss"
+        elif self.state == "waiting":
+            cause = f"{self} are damaged, and their repair waits ({self.reason})"
+            remedy = f"mend that; if it is impossible, '{command} --force' accepts the loss"
+        else:
+            cause, remedy = f"{self} are damaged", "wait for the repair, which is under way"
+        return Problem(ProblemKind.RECORDS_DAMAGED, cause, remedy)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DirectoryStatus:
+    path: str
+    state: str
+    """`requested` or `scheduled` while such a pass runs, else `idle`, `paused` or `offline`."""
+    checked_bytes: int = 0
+    """Of the pass that runs, like `total_bytes`."""
+    total_bytes: int = 0
+    age_ms: int | None = None
+    """Since the last complete pass ended."""
+    damage_count: int = 0
+    """Damaged ranges and files that were found within 30 days, whether repaired or not."""
+    error: str = ""
+    """Why the last pass left something out."""
+    was_stopped: bool = False
+    """Whether a stop has ended the last requested pass."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScrubStatus:
+    broker_id: int
+    directories: tuple[DirectoryStatus, ...] = ()
+    damage: tuple[DamagedRange, ...] = ()
+    """The first 1,000 ranges that are not repaired."""
+    error: str = ""
+    """Why the broker cannot report, or cannot check some of its replicas."""
+
+    @property
+    def is_running(self) -> bool:
+        """Whether a requested pass runs."""
+        return any(one.state == "requested" for one in self.directories)
