@@ -112,7 +112,7 @@ format: $(GROUP)format ## Format, and apply the safe fixes of the linter
 
 # protoc looks for its plugins on the PATH. A virtual path (package/generated=proto) makes the imports
 # inside generated code right.
-CONTRACTS := storage/archive broker/archiving controller/control controller/metadata controller/raft broker/replication broker/transactions broker/high_watermarks broker/links broker/shares broker/gateway
+CONTRACTS := storage/archive broker/archiving controller/control controller/metadata controller/raft broker/replication broker/transactions broker/high_watermarks broker/links broker/repair broker/shares broker/gateway
 generate: $(GROUP)generate ## Write the generated code and the generated pages of docs/
 	@for contract in $(CONTRACTS); do \
 	  folder=$${contract%/*}/generated; name=$${contract##*/}; \
@@ -163,6 +163,9 @@ bench-machine: $(GROUP)test #b# Measure this machine: start, memory, throughput,
 bench-release: $(GROUP)test #b# Throughput and latency beside the latest release; ROUNDS=n
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.release $(if $(ROUNDS),--pairs $(ROUNDS))
 
+bench-reading: $(GROUP)test #b# What checked reads and the scrubber cost, beside 0.3.0; ONLY=old,tail,scrub ROUNDS=n
+	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.reading $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--pairs $(ROUNDS))
+
 bench-storage: $(GROUP)test #b# Measure recovery after a crash, and 2,000 partitions
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench_storage
 
@@ -198,6 +201,9 @@ bench-listener: $(GROUP)test $(GROUP)benchmark #b# A listener of ottla.app besid
 LISTENER_CHAOS = tests.chaos.listener --app $(APP) $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(PLANTED),--planted $(PLANTED))
 chaos: $(GROUP)test #c# Break a cluster at random under load and account for everything; MINUTES=n SEED=s SECURE=1 LOAD=n KINDS=a,b APP=listener|exactly-once
 	@PYTHONPATH=. $(BIN)/python -m $(if $(APP),$(LISTENER_CHAOS),tests.chaos) $(if $(SECONDS),--seconds $(SECONDS),--minutes $(or $(MINUTES),2)) $(if $(SEED),--seed $(SEED)) $(if $(CLOCK),--clock) $(if $(LOAD),--load $(LOAD)) $(if $(KINDS),--kinds '$(KINDS)') $(if $(SECURE),--secure)
+
+year: $(GROUP)test #c# A year of moved time on a secure cluster with every feature, while its disks rot; MINUTES=n SEED=s
+	@PYTHONPATH=. $(BIN)/python -m tests.chaos.year $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
 
 damage: $(GROUP)test #c# Damage the files of one node, cut its power or move its clock, and account for everything; as root
 	@PYTHONPATH=. $(BIN)/python -m tests.chaos.damage
@@ -243,7 +249,7 @@ scenarios: $(GROUP)test #c# Long procedures of an operator on real clusters: rec
 	$(PYTEST) $(PARALLEL) tests/scenarios
 
 chaos-test: $(GROUP)test #c# Failovers under load, and the short form of each chaos campaign
-	$(PYTEST) tests/chaos
+	$(PYTEST) -o faulthandler_timeout=900 tests/chaos
 
 load: $(GROUP)test #c# The tests that need the whole machine: bursts, and requests at the limits
 	$(PYTEST) -o faulthandler_timeout=900 tests/load

@@ -36,6 +36,7 @@ jobs:
           - simulate-quorum
           - streams
           - upgrade
+          - year
     steps:
       - uses: actions/checkout@v5
         with:

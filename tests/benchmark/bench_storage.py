@@ -152,15 +152,18 @@ def _drop_from_cache(folder: Path) -> None:
 
 def recovery(measures: list[Measure], tries: int, total: int) -> None:
     """SIGKILL of a broker with unflushed data → it serves again; an empty one beside it."""
-    for partitions, size in ((0, 0), (4, total), (50, total)):
-        name = f"SIGKILL with {size / GB:.1f} GB unflushed in {partitions} partitions → serves"
+    cases = (0, 0, 900), (4, total, 900), (50, total, 900), (4, total // 4, 0)
+    for partitions, size, records in cases:
+        batches = "large" if records else "small"
+        name = f"SIGKILL with {size / GB:.2f} GB of {batches} batches in {partitions} logs → serves"
         measure = Measure(name, "s", True)
         with Cluster(brokers=1, start_seconds_max=_OPEN_PARTITIONS_SECONDS_MAX) as cluster:
             if partitions:
                 note(f"writing {size / GB:.1f} GB into {partitions} partitions")
                 create_topic(cluster.bootstrap, _TOPIC, partitions, 1)
-                _produce(cluster, partitions, size)
             for _ in range(tries):
+                if partitions:
+                    _produce(cluster, partitions, size, records)
                 cluster.kill(1)
                 began = time.monotonic()
                 cluster.start(1)
@@ -169,16 +172,18 @@ def recovery(measures: list[Measure], tries: int, total: int) -> None:
         measures.append(measure)
 
 
-def _produce(cluster: Cluster, partitions: int, total: int) -> None:
-    """`total` bytes in requests of 1 MB, partition after partition."""
+def _produce(cluster: Cluster, partitions: int, total: int, records: int) -> None:
+    """`total` bytes in batches of `records` records of 1 kB, or else of one of 100 bytes."""
     _append_to_all(cluster, partitions)  # once their logs are made
-    batch = bytes(build_batch([(None, os.urandom(1000), (), 1_700_000_000_000)] * 900))
+    record = None, os.urandom(1000 if records else 100), (), time.time_ns() // 1_000_000
+    batch, at_once = bytes(build_batch([record] * (records or 1))), 1 if records else 200
     requests = [produce_request(_TOPIC, number, 1, batch) for number in range(partitions)]
     host, _, port = cluster.address(1).partition(":")
     with closing(socket.create_connection((host, int(port)))) as connection:
-        for number in range(total // len(batch)):
-            connection.sendall(requests[number % partitions])
-            read_response(connection)
+        for number in range(total // len(batch) // at_once):
+            connection.sendall(requests[number % partitions] * at_once)
+            for _ in range(at_once):
+                read_response(connection)
 
 
 class Steps:

@@ -54,13 +54,13 @@ with Cluster(3) as cluster, Admin(cluster.bootstrap) as admin:
 
 
 @contextlib.contextmanager
-def cluster(python: Path) -> Iterator[dict[str, list[str]]]:
+def cluster(python: Path, program: str = _CLUSTER) -> Iterator[dict[str, list[str]]]:
     """The leaders of the topics, whose names begin with their numbers of replicas.
 
     Nodes run the server that is installed for `python`. PYTHONPATH would not select another one.
     """
     pipe = subprocess.PIPE
-    with subprocess.Popen([python, "-I", "-c", _CLUSTER], stdin=pipe, stdout=pipe) as process:
+    with subprocess.Popen([python, "-I", "-c", program], stdin=pipe, stdout=pipe) as process:
         assert process.stdout is not None
         yield json.loads(process.stdout.readline())
 

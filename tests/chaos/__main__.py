@@ -31,7 +31,7 @@ from tests.chaos.hosts import (
 from tests.chaos.namespaces import CLIENTS, Network, missing_tools
 from tests.chaos.overload import busy_cores
 from tests.chaos.report import Result, summary, table, write_history, write_share_history
-from tests.chaos.secure import Security, secure_cluster
+from tests.chaos.secure import Security, add_user, secure_cluster
 from tests.chaos.shares.load import SHARE_SETTINGS
 
 LONG_SECONDS_MIN = 240.0
@@ -145,7 +145,7 @@ def _run_hosted(folder: Path, plan: Plan, say: Callable[[str], None]) -> Result:
         settings = {**_SETTINGS, **({} if security is None else security.settings)}
         with HostedCluster(network, folder, settings, jumping_clock=clock) as cluster:
             if security is not None:
-                security.add_user(cluster.bootstrap)
+                add_user(cluster.client_config)
             result = _run(cluster, security, folder, plan, say, network)
             if not result.is_clean:
                 cluster.keep_disks()

@@ -46,16 +46,18 @@ def create_topics(admin: Admin) -> None:
         admin.create_topic(name, PARTITIONS, configs={"cleanup.policy": policy})
 
 
-def order(cluster: Cluster, count: int, is_stopped: threading.Event | None = None) -> int:
-    """Append transfers, 100 a second with `is_stopped`. Return how many there are then."""
-    with Admin(cluster.bootstrap) as admin:
+def order(
+    cluster: Cluster, count: int, is_stopped: threading.Event | None = None, per_second: float = 100
+) -> int:
+    """Append transfers, at a steady rate with `is_stopped`. Return how many there are then."""
+    with Admin(cluster.bootstrap, security=cluster.security) as admin:
         first = admin.list_offsets({TRANSFERS: OffsetSpec.LATEST})[TRANSFERS].offset
-    with Producer(cluster.bootstrap) as producer:
+    with Producer(cluster.bootstrap, security=cluster.security) as producer:
         for number in range(first, first + count):
             producer.send("transfers", b"%d %d %d %d" % (number, *transfer(number)), partition=0)
             if is_stopped is not None:
                 producer.flush()
-                if is_stopped.wait(0.01):
+                if is_stopped.wait(1 / per_second):
                     break
     return first + producer.sent
 
@@ -66,7 +68,7 @@ def done(admin: Admin) -> int:
 
 def audit(cluster: Cluster) -> int:
     """Check that the books have exactly the transfers below the committed offset. Return that."""
-    with Admin(cluster.bootstrap) as admin:
+    with Admin(cluster.bootstrap, security=cluster.security) as admin:
         count = done(admin)
     books = [(name, index) for name in BOOKS for index in range(PARTITIONS)]
     records = committed_records(cluster, [*books, TRANSFERS])
@@ -103,10 +105,12 @@ def running(*jobs: Callable[[threading.Event], object]) -> Iterator[None]:
         future.result()
 
 
-def teller(cluster: Cluster, is_stopped: threading.Event) -> None:
+def teller(cluster: Cluster, is_stopped: threading.Event, slowness: int = 1) -> None:
+    """`slowness` multiplies the periods of the requests that idle clients send."""
+    periods = {name: slowness * period_ms for name, period_ms in COORDINATORS.items()}
     settings = {**cluster.client_config, **RECONNECTS, "log_level": 0}
     while not is_stopped.is_set():
-        producer = ck.Producer({**settings, **COORDINATORS, "transactional.id": "teller"})
+        producer = ck.Producer({**settings, **periods, "transactional.id": "teller"})
         consumer = ck.Consumer(
             {
                 **settings,
@@ -114,7 +118,7 @@ def teller(cluster: Cluster, is_stopped: threading.Event) -> None:
                 "enable.auto.commit": False,
                 "auto.offset.reset": "earliest",
                 "session.timeout.ms": 6_000,
-                "fetch.wait.max.ms": 50,
+                "fetch.wait.max.ms": 50 * slowness,
             }
         )
         try:

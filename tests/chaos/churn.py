@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import random
 import threading
+from collections.abc import Mapping
+from functools import partial
 
 import confluent_kafka
 
 from ottla.client.admin import Admin
+from ottla.client.security import Security
 from ottla.core.errors import OttlaError
 from tests.chaos.clients import CLIENT_LOG
 from tests.support.waiting import wait_until
@@ -23,12 +26,22 @@ class TopicChurn:
     """Creates, writes and deletes topics in a thread. A request that fails is one whose outcome is
     open: it may have happened, and `finish` counts its topic neither as there nor as gone."""
 
-    def __init__(self, bootstrap: str, seed: int) -> None:
+    def __init__(
+        self,
+        bootstrap: str,
+        seed: int,
+        *,
+        connect: Mapping[str, str] | None = None,
+        security: Security | None = None,
+        pause_seconds_max: float = PAUSE_SECONDS_MAX,
+    ) -> None:
         self.created = 0
         self.grown = 0
         self.deleted = 0
         self.unknown = 0
-        self._bootstrap = bootstrap
+        self._admin = partial(Admin, bootstrap, security=security)
+        self._connect = connect or {"bootstrap.servers": bootstrap}
+        self._pause_seconds_max = pause_seconds_max
         self._rng = random.Random(f"churn-{seed}")
         self._live: dict[str, int] = {}
         self._open: set[str] = set()
@@ -63,7 +76,7 @@ class TopicChurn:
 
     def _fault(self) -> str | None:
         try:
-            with Admin(self._bootstrap, timeout_seconds=5.0) as admin:
+            with self._admin(timeout_seconds=5.0) as admin:
                 there = {topic.name: len(topic.partitions) for topic in admin.list_topics()}
         except OttlaError as error:
             return str(error)
@@ -79,7 +92,7 @@ class TopicChurn:
         return f"topics that were deleted are there: {sorted(left)}" if left else None
 
     def _run(self) -> None:
-        while not self._stop.wait(self._rng.uniform(0.0, PAUSE_SECONDS_MAX)):
+        while not self._stop.wait(self._rng.uniform(0.0, self._pause_seconds_max)):
             if len(self._live) < TOPICS_MAX and self._rng.random() < 0.6:
                 self._create()
             elif self._live and self._rng.random() < 0.4:
@@ -96,7 +109,7 @@ class TopicChurn:
             name = self._rng.choice(reused)
         partitions = self._rng.randint(1, 4)
         try:
-            with Admin(self._bootstrap, timeout_seconds=10.0) as admin:
+            with self._admin(timeout_seconds=10.0) as admin:
                 admin.create_topic(name, partitions=partitions)
         except OttlaError:
             self.unknown += 1
@@ -112,7 +125,7 @@ class TopicChurn:
         """One more partition. Where the outcome is open, the partition is not counted on."""
         total = self._live[name] + 1
         try:
-            with Admin(self._bootstrap, timeout_seconds=10.0) as admin:
+            with self._admin(timeout_seconds=10.0) as admin:
                 admin.create_partitions(name, total)
         except OttlaError:
             self.unknown += 1
@@ -123,7 +136,7 @@ class TopicChurn:
     def _delete(self, name: str) -> None:
         del self._live[name]
         try:
-            with Admin(self._bootstrap, timeout_seconds=10.0) as admin:
+            with self._admin(timeout_seconds=10.0) as admin:
                 admin.delete_topic(name)
         except OttlaError:
             self.unknown += 1
@@ -134,7 +147,7 @@ class TopicChurn:
 
     def _write(self, topic: str, partitions: int, *, must: bool = True) -> None:
         producer = confluent_kafka.Producer(
-            {"bootstrap.servers": self._bootstrap, "acks": "all", "message.timeout.ms": 30_000},
+            {**self._connect, "acks": "all", "message.timeout.ms": 30_000},
             logger=CLIENT_LOG,
         )
         failed: list[str] = []

@@ -140,11 +140,15 @@ class Producer:
                     continue
                 due += self._pause
                 wait = due - time.monotonic()
-                self._producer.poll(max(0.0, wait))
+                self._wait(due)
                 if wait < -0.1:
                     due = time.monotonic()  # no burst after a stall
         except confluent_kafka.KafkaException as error:  # fatal: the producer sends no more
             self._history.failed.append(str(error))
+
+    def _wait(self, due: float) -> None:
+        """An acknowledgement ends the wait, so a fast cluster receives more than the rate."""
+        self._producer.poll(max(0.0, due - time.monotonic()))
 
     def _send(self) -> bool:
         """Send the next record, or return False if the client's queue is full."""
@@ -192,11 +196,24 @@ class Producer:
         self._history.latest[key] = max(number, self._history.latest.get(key, -1))
 
 
+class PacedProducer(Producer):
+    """Never exceeds its rate."""
+
+    def _wait(self, due: float) -> None:
+        super()._wait(due)
+        while time.monotonic() < due:
+            super()._wait(due)
+
+
 class Reader:
     """Reads all partitions of all topics from their beginning, in a thread, without a group."""
 
     def __init__(
-        self, name: str, connect: Mapping[str, str], histories: Mapping[str, TopicHistory]
+        self,
+        name: str,
+        connect: Mapping[str, str],
+        histories: Mapping[str, TopicHistory],
+        fetch_wait_ms: int = 100,
     ) -> None:
         self._name = name
         self._histories = histories
@@ -212,7 +229,7 @@ class Reader:
                 "enable.auto.commit": False,
                 # A position that is gone is an error of the cluster, not a reason to start again.
                 "auto.offset.reset": "error",
-                "fetch.wait.max.ms": 100,
+                "fetch.wait.max.ms": fetch_wait_ms,
                 "topic.metadata.refresh.fast.interval.ms": 50,
                 "reconnect.backoff.max.ms": 500,
             },

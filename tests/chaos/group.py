@@ -13,6 +13,7 @@ from collections.abc import Mapping
 import confluent_kafka
 
 from ottla.client.admin import Admin
+from ottla.client.security import Security
 from ottla.core.errors import OttlaError
 from tests.chaos.clients import CLIENT_LOG, NO_REBOOTSTRAP, note_read
 from tests.chaos.history import (
@@ -24,8 +25,8 @@ from tests.chaos.history import (
     TopicHistory,
 )
 
-COMMIT_SECONDS = 0.5
-OBSERVE_SECONDS = 0.5
+PAUSE_SECONDS = 0.5
+"""Between two commits of a member, and between two requests of the observer."""
 GROUP = "chaos-group"
 READER = "group"
 """The name of the members together, as a reader."""
@@ -50,6 +51,8 @@ class Group:
         reader: str = READER,
         protocol: Mapping[str, str | int | bool] = CLASSIC,
         connect: Mapping[str, str] | None = None,
+        security: Security | None = None,
+        pause_seconds: float = PAUSE_SECONDS,
     ) -> None:
         self.history = GroupHistory()
         self._name = name
@@ -58,6 +61,8 @@ class Group:
         self._stop = threading.Event()
         self._bootstrap = bootstrap
         self._connect = connect or {"bootstrap.servers": bootstrap}
+        self._security = security
+        self._pause_seconds = pause_seconds
         self._topics = topics
         self._reading = threading.Lock()
         self._threads = [threading.Thread(target=self._member, daemon=True) for _ in range(members)]
@@ -69,15 +74,20 @@ class Group:
 
     def finish(self) -> None:
         """Stop all; the last thing asked is what is committed at the end."""
+        self.stop()
+        self.ask()
+
+    def stop(self) -> None:
         self._stop.set()
         for thread in (*self._threads, self._observer):
             thread.join(60)
-        self.ask()
 
     def ask(self, timeout_seconds: float = 20.0) -> None:
         """Note what is committed. OttlaError when nobody says."""
         asked_at = time.monotonic()
-        with Admin(self._bootstrap, timeout_seconds=timeout_seconds) as admin:
+        with Admin(
+            self._bootstrap, timeout_seconds=timeout_seconds, security=self._security
+        ) as admin:
             told = admin.committed_offsets(self._name)
         now = time.monotonic()
         with self.history.lock:
@@ -89,7 +99,7 @@ class Group:
             ]
 
     def _observe(self) -> None:
-        while not self._stop.wait(OBSERVE_SECONDS):
+        while not self._stop.wait(self._pause_seconds):
             try:
                 self.ask(timeout_seconds=3.0)
             except OttlaError:
@@ -112,7 +122,6 @@ class Group:
 
         consumer = confluent_kafka.Consumer(
             {
-                **self._connect,
                 **NO_REBOOTSTRAP,
                 "client.id": self._reader,
                 "group.id": self._name,
@@ -122,11 +131,12 @@ class Group:
                 "socket.timeout.ms": 6_000,
                 "reconnect.backoff.max.ms": 500,
                 "topic.metadata.refresh.fast.interval.ms": 50,
+                **self._connect,
             },
             logger=CLIENT_LOG,
         )
         consumer.subscribe(list(self._topics), on_assign=on_assign, on_revoke=on_revoke)
-        commit_at = time.monotonic() + COMMIT_SECONDS
+        commit_at = time.monotonic() + self._pause_seconds
         try:
             while not self._stop.is_set():
                 # One at a time: within a batch nobody knows what came before a rebalance.
@@ -136,7 +146,7 @@ class Group:
                     positions[place] = offset + 1
                 if time.monotonic() >= commit_at and positions:
                     self._commit(consumer, positions)
-                    commit_at = time.monotonic() + COMMIT_SECONDS
+                    commit_at = time.monotonic() + self._pause_seconds
         finally:
             consumer.close()
 

@@ -124,20 +124,8 @@ class Scene:
         self.taken.difference_update(nodes)
 
     def problems(self) -> list[str]:
-        """What keeps the cluster from being whole: fenced brokers, partitions of any topic, the
-        internal ones too, without a leader or a full ISR."""
-        try:
-            with Admin(self.cluster.bootstrap, timeout_seconds=ASK_SECONDS_MAX) as admin:
-                brokers = {b.broker_id for b in admin.describe_cluster().brokers if not b.fenced}
-                topics = admin.list_topics(internal=True)
-        except OttlaError as error:
-            return [str(error)]
-        return [f"broker {n} is fenced" for n in self.nodes if n not in brokers] + [
-            f"{topic.name}-{p.index}: leader {p.leader_id}, ISR {p.isr}"
-            for topic in topics
-            for p in topic.partitions
-            if p.leader_id is None or set(p.isr) != set(p.replicas)
-        ]
+        with Admin(self.cluster.bootstrap, timeout_seconds=ASK_SECONDS_MAX) as admin:
+            return not_in_sync(admin, self.nodes)
 
     def is_fenced(self, node: int) -> bool:
         with Admin(self.cluster.bootstrap, timeout_seconds=3 * ASK_SECONDS_MAX) as admin:
@@ -161,6 +149,21 @@ class Scene:
                 return answer
             time.sleep(0.1)
         return other
+
+
+def not_in_sync(admin: Admin, nodes: list[int]) -> list[str]:
+    """Fenced brokers, and partitions without a leader or a full ISR, including internal ones."""
+    try:
+        brokers = {b.broker_id for b in admin.describe_cluster().brokers if not b.fenced}
+        topics = admin.list_topics(internal=True)
+    except OttlaError as error:
+        return [str(error)]
+    return [f"broker {n} is fenced" for n in nodes if n not in brokers] + [
+        f"{topic.name}-{p.index}: leader {p.leader_id}, ISR {p.isr}"
+        for topic in topics
+        for p in topic.partitions
+        if p.leader_id is None or set(p.isr) != set(p.replicas)
+    ]
 
 
 def _coordinator(admin: Admin, topic: str, key: str) -> int | None:

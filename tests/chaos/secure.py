@@ -58,7 +58,8 @@ class Security:
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._renew_regularly, daemon=True)
         self.renewals = 0
-        self._certs(
+        run_certs(
+            self._folder,
             "create",
             *(word for node in self._nodes for word in ("--node", f"{node}={prefix}{node}")),
         )
@@ -117,29 +118,6 @@ class Security:
             for node in self._nodes
         }
 
-    def add_user(self, bootstrap: str) -> None:
-        """Create the user of the load, through a listener without authentication."""
-        admin = confluent.AdminClient({"bootstrap.servers": bootstrap})
-        mechanism = confluent.ScramCredentialInfo(confluent.ScramMechanism.SCRAM_SHA_512, 4096)
-        user = confluent.UserScramCredentialUpsertion(USER, mechanism, PASSWORD.encode())
-        entries = [
-            confluent.AclBinding(
-                kind,
-                "*",
-                confluent.ResourcePatternType.LITERAL,
-                f"User:{USER}",
-                "*",
-                confluent.AclOperation.ALL,
-                confluent.AclPermissionType.ALLOW,
-            )
-            for kind in _ALL
-        ]
-        for done in (
-            *admin.alter_user_scram_credentials([user]).values(),
-            *admin.create_acls(entries).values(),
-        ):
-            done.result(SECONDS_MAX)
-
     def __enter__(self) -> Self:
         self._thread.start()
         return self
@@ -155,13 +133,38 @@ class Security:
 
     def _renew_regularly(self) -> None:
         while not self._stop.wait(RENEW_SECONDS):
-            self._certs("renew", "--all")
+            run_certs(self._folder, "renew", "--all")
             self.renewals += 1
 
-    def _certs(self, *arguments: str) -> None:
-        ottla = str(Path(sys.executable).with_name("ottla"))
-        command = [ottla, "certs", *arguments, "--out", str(self._folder)]
-        subprocess.run(command, check=True, capture_output=True, timeout=SECONDS_MAX)
+
+def run_certs(folder: Path, *arguments: str) -> None:
+    ottla = str(Path(sys.executable).with_name("ottla"))
+    command = [ottla, "certs", *arguments, "--out", str(folder)]
+    subprocess.run(command, check=True, capture_output=True, timeout=SECONDS_MAX)
+
+
+def add_user(connect: Mapping[str, str]) -> None:
+    """Create the user of the load. `connect` has the settings of an administrator."""
+    admin = confluent.AdminClient(dict(connect))
+    mechanism = confluent.ScramCredentialInfo(confluent.ScramMechanism.SCRAM_SHA_512, 4096)
+    user = confluent.UserScramCredentialUpsertion(USER, mechanism, PASSWORD.encode())
+    entries = [
+        confluent.AclBinding(
+            kind,
+            "*",
+            confluent.ResourcePatternType.LITERAL,
+            f"User:{USER}",
+            "*",
+            confluent.AclOperation.ALL,
+            confluent.AclPermissionType.ALLOW,
+        )
+        for kind in _ALL
+    ]
+    for done in (
+        *admin.alter_user_scram_credentials([user]).values(),
+        *admin.create_acls(entries).values(),
+    ):
+        done.result(SECONDS_MAX)
 
 
 @contextlib.contextmanager
@@ -178,5 +181,5 @@ def secure_cluster(
         (plain_port, internal_port, raft_port),
         {**settings, **security.settings},
     ) as cluster:
-        security.add_user(cluster.bootstrap)
+        add_user(cluster.client_config)
         yield cluster, security

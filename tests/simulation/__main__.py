@@ -9,6 +9,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests.simulation.ageing.settings import AGEING_FAULTS
 from tests.simulation.archive.settings import STORE_FAULTS
 from tests.simulation.campaign import (
     ALL_PLANTED,
@@ -20,7 +21,13 @@ from tests.simulation.campaign import (
     run_planted,
     table,
 )
-from tests.simulation.settings import ARCHIVED_FROM, MISTAKES_FROM, NOT_WITH_SHARES, SHARED_FROM
+from tests.simulation.settings import (
+    AGEING_FROM,
+    ARCHIVED_FROM,
+    MISTAKES_FROM,
+    NOT_WITH_SHARES,
+    SHARED_FROM,
+)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -29,7 +36,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--seeds",
         type=int,
         default=100,
-        help="how many; a quarter more each have share groups, mistakes and an archive",
+        help="how many; a quarter more each have share groups, mistakes, an archive, and ageing",
     )
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--seed", type=int, help="this one alone, with its event log")
@@ -48,7 +55,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         quarter = seeds[: math.ceil(len(seeds) / 4)]
         seeds += [
             first + seed
-            for first in (SHARED_FROM, MISTAKES_FROM, ARCHIVED_FROM)
+            for first in (SHARED_FROM, MISTAKES_FROM, ARCHIVED_FROM, AGEING_FROM)
             for seed in quarter
         ]
     return _many(seeds, options.jobs)
@@ -74,7 +81,9 @@ def _many(seeds: Sequence[int], jobs: int) -> int:
     print()
     print(table(report, time.monotonic() - start))
     missing = missing_faults(report)
-    if seeds and seeds[0] >= ARCHIVED_FROM:
+    if seeds and seeds[0] >= AGEING_FROM:
+        missing = [kind for kind in AGEING_FAULTS if not report.faults[kind]]
+    elif seeds and seeds[0] >= ARCHIVED_FROM:
         missing = [kind for kind in STORE_FAULTS if not report.faults[kind]]
     elif seeds and seeds[0] >= MISTAKES_FROM:
         missing = missing_mistakes(report)

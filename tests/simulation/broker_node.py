@@ -45,6 +45,7 @@ from ottla.protocol.messages.produce_request import ProduceRequest
 from storage.checkpoints import Checkpoints
 from storage.housekeeping import RETENTION_INTERVAL_MS
 from storage.manager import LogManager
+from storage.slices import LogSlice
 from tests.simulation.disk import FOLDER, Disk, DiskWorker
 from tests.simulation.loop import Process
 from tests.simulation.network import Host, Network
@@ -159,6 +160,7 @@ class BrokerNode:
         self._waits_for_id, self.was_superseded = self.was_superseded, False
         self.host.process = process
         self.host.listener = None
+        self.disk.timestamp_ms = process.timestamp_ms
         process.disk_delay = self.disk.job_delay
         return process.spawn(self._main())
 
@@ -268,6 +270,7 @@ class BrokerNode:
         await asyncio.to_thread(logs.mark_running, client.broker_epoch or 0)
         group.create_task(logs.run_writers(lambda name: DiskWorker(self.disk, name)))
         group.create_task(logs.housekeeping.run())
+        self.add_log_work(group, logs)
         group.create_task(replicas.run())
         await self._until(replicas.opened)
         ready.set()
@@ -283,6 +286,9 @@ class BrokerNode:
 
     def add_services(self, tasks: asyncio.TaskGroup) -> None:
         """A subclass adds further services of the broker here, in each new process."""
+
+    def add_log_work(self, tasks: asyncio.TaskGroup, logs: LogManager) -> None:
+        """A subclass starts further work on the logs here, once they may be written."""
 
     async def _until(self, event: asyncio.Event) -> None:
         waits = [asyncio.ensure_future(event.wait()), asyncio.ensure_future(self._stop.wait())]
@@ -373,8 +379,7 @@ class BrokerNode:
         if kind == "fetch":
             for topic in response.responses:
                 for data in topic.partitions:
-                    found = data.records or b""
-                    data.records = bytes(found.read() if hasattr(found, "read") else found)
+                    data.records = as_sent(data.records)
         return response
 
     def _check_written(self, response: Any) -> None:
@@ -433,6 +438,13 @@ class BrokerNode:
 
 class _Stopped(Exception):
     """SIGTERM came."""
+
+
+def as_sent(records: Any) -> bytes:
+    """The bytes that a connection sends. Like sendfile, this checks nothing."""
+    if isinstance(records, LogSlice):
+        return records.file.pread(records.size, records.position)
+    return bytes(records or b"")
 
 
 def _context(kind: str) -> RequestContext:

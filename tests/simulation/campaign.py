@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
 
+from tests.simulation.ageing.planted import AGEING_PLANTED
+from tests.simulation.ageing.world import AgeingWorld
 from tests.simulation.archive.planted import ARCHIVE_PLANTED
 from tests.simulation.archive.world import ArchiveWorld
 from tests.simulation.ledger import Violation
@@ -28,7 +30,7 @@ from tests.simulation.shares.planted import SHARE_PLANTED
 from tests.simulation.shares.world import ShareWorld
 from tests.simulation.world import World
 
-ALL_PLANTED = (*PLANTED, *SHARE_PLANTED, *MISTAKE_PLANTED, *ARCHIVE_PLANTED)
+ALL_PLANTED = (*PLANTED, *SHARE_PLANTED, *MISTAKE_PLANTED, *ARCHIVE_PLANTED, *AGEING_PLANTED)
 SEEN_ELSEWHERE = (
     "slow messages",
     "messages held by a cut",
@@ -75,6 +77,8 @@ def run_seed(
 
 
 def _world_for(settings: Settings) -> type[World]:
+    if settings.ageing is not None:
+        return AgeingWorld
     if settings.archive is not None:
         return ArchiveWorld
     if settings.mistakes:

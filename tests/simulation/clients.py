@@ -123,6 +123,7 @@ class Producer:
         timeout_s: float,
         patience_s: float,
         running: Callable[[], bool],
+        timestamp_ms: Callable[[], int],
     ) -> None:
         self.client = client
         self.ledger = ledger
@@ -139,6 +140,7 @@ class Producer:
         self.patience_s = patience_s
         """After so long without a response the batch is sent again."""
         self.running = running
+        self.timestamp_ms = timestamp_ms
         self.sequence = 0
         self.number = 0
         self.done = False
@@ -163,7 +165,7 @@ class Producer:
         for _ in range(count):
             self.number += 1
             value = f"{self.name} {self.number}".encode().ljust(chance.randint(16, 200), b".")
-            records.append((None, value, (), RECORDS_MS))
+            records.append((None, value, (), self.timestamp_ms()))
         batch = build_batch(
             records,
             producer_id=self.producer_id,

@@ -61,6 +61,19 @@ class Disk(MemoryVfs):
         before = total * chance.random()
         return before, total - before
 
+    def files(self, folder: str) -> dict[str, bytes]:
+        """The files of a folder by path, in order. No fault applies to this read."""
+        found = sorted(self._folder(folder).names.items()) if self.is_dir(folder) else []
+        paths = {f"{folder}/{name}": node for name, node in found}
+        return {path: bytes(one.content) for path, one in paths.items() if not self.is_dir(path)}
+
+    def flip(self, path: str, position: int, bit: int) -> None:
+        """Flip a bit in the page cache, and on the disk if it is synced."""
+        inode = self._find(path)
+        for content in (inode.content, inode.durable):
+            if position < len(content):
+                content[position] ^= 1 << bit
+
     def fill(self, spare_bytes: int) -> None:
         """Let no more than `spare_bytes` be written."""
         self.capacity = self.used_bytes() + spare_bytes

@@ -58,7 +58,7 @@ class Faults:
     async def run(self, seconds: float) -> None:
         world, chance = self.world, self.chance
         weights = world.settings.weights
-        kinds = [kind for kind in KINDS if weights.get(kind)]
+        kinds = [kind for kind in self._actions if weights.get(kind)]
         shares = [weights[kind] for kind in kinds]
         end = world.loop.now + seconds
         while world.loop.now < end:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from ottla.core.identifiers import Uuid
@@ -54,8 +54,8 @@ class Ledger:
         self.slow_replicas = 0
         self.high_watermark_moves = 0
         self.log: Callable[..., None] = lambda *_: None
-        self.on_commit: Callable[[Key, bytes], None] | None = None
-        """Receives each batch at the moment at which it is committed."""
+        self.on_commit: list[Callable[[Key, bytes], None]] = []
+        """They receive each batch at the moment at which it is committed."""
         self.on_acknowledge: Callable[[Key, int, int], None] | None = None
         """Receives the base offset and the CRC of each batch that is acknowledged with acks=all."""
         self._contents: dict[Batch, bytes] = {}  # only for `on_commit`
@@ -66,13 +66,21 @@ class Ledger:
 
     # ---- logs
 
+    def _stored(self, ledger: PartitionLedger, replica: Replica, log: Log) -> Iterable[Batch]:
+        return read_all(log)
+
+    def _replicated(
+        self, ledger: PartitionLedger, replica: Replica, data: memoryview
+    ) -> Iterable[Batch]:
+        return batches_in(data)
+
     def opened(self, broker_id: int, log: Log) -> None:
         ledger = self.of(log.topic_id, log.partition)
         if ledger is None:
             return
         replica = ledger.replica(broker_id)
         replica.log = log
-        replica.batches = [*read_all(log)]
+        replica.batches = [*self._stored(ledger, replica, log)]
         replica.bases = [batch.base for batch in replica.batches]
         self._begin(ledger, replica, log)
         lost, replica.lost = replica.lost, False
@@ -100,7 +108,7 @@ class Ledger:
         if ledger is None:
             return
         replica = ledger.replica(broker_id)
-        for batch in batches_in(data):
+        for batch in batches_in(data) if leader else self._replicated(ledger, replica, data):
             if batch.base != replica.end and replica.batches:
                 self.fail(
                     f"{ledger.name}: broker {broker_id} has a gap or a repeat: a batch at "
@@ -116,6 +124,10 @@ class Ledger:
         if replica.matched < ledger.committed_end:
             self._rematch(ledger, replica)
 
+    def skipped_damage(self, broker_id: int, log: Log) -> None:
+        """A follower has appended a placeholder for batches that are damaged at its leader."""
+        self.fail(f"{log.folder}: broker {broker_id} skips damage, but no disk rots in this run")
+
     def maybe_appended(self, log: Log, batch: memoryview) -> None:
         """The leader's process ended in the middle of the write: it may be there, whole."""
         ledger = self.of(log.topic_id, log.partition)
@@ -125,7 +137,7 @@ class Ledger:
                 self._keep(found, batch)
 
     def _keep(self, batch: Batch, data: memoryview) -> None:
-        if self.on_commit is not None:
+        if self.on_commit:
             self._contents[batch] = bytes(data)
 
     def truncated(self, broker_id: int, log: Log, *, reset: bool) -> None:
@@ -289,12 +301,13 @@ class Ledger:
         for batch in replica.batches[first:last]:
             ledger.committed.append(batch)
             ledger.bases.append(batch.base)
-            if self.on_commit is not None:
-                self.on_commit((partition.topic_id, partition.index), self._contents[batch])
+            for listener in self.on_commit:
+                listener((partition.topic_id, partition.index), self._contents[batch])
             if batch.sequence >= 0:
-                if (batch.producer_id, batch.sequence) in ledger.sequences:
+                sent = (batch.producer_id, batch.producer_epoch, batch.sequence)
+                if sent in ledger.sequences:
                     self.fail(f"{ledger.name}: a producer's batch is committed twice: {batch}")
-                ledger.sequences.add((batch.producer_id, batch.sequence))
+                ledger.sequences.add(sent)
         self.committed_records += high_watermark - ledger.committed_end
         ledger.committed_end = high_watermark
         if ledger.committed and ledger.committed[-1].next != high_watermark:
@@ -398,7 +411,7 @@ class Ledger:
                 log = replica.log
                 if log is None or replica.lost or not log.usable:
                     continue
-                found = [*read_all(log)]
+                found = [*self._stored(ledger, replica, log)]
                 if found != [one for one in replica.batches if one.next > log.log_start_offset]:
                     self.fail(
                         f"{ledger.name}: the log of broker {replica.broker_id} holds on disk what "

@@ -41,6 +41,12 @@ class ObservedLog(Log):
                 taken = batches_below(batches, self.log_end_offset)
                 self.ledger.appended(self.broker_id, self, taken, leader=False)
 
+    def append_placeholder(self, end_offset: int, leader_epoch: int) -> None:
+        try:
+            super().append_placeholder(end_offset, leader_epoch)
+        finally:
+            self.ledger.skipped_damage(self.broker_id, self)
+
     def _drop_unwritten(self) -> None:
         super()._drop_unwritten()
         self.ledger.dropped(self.broker_id, self)

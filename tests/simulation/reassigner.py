@@ -38,7 +38,8 @@ class Reassigner:
             if not topic.partitions:
                 continue
             index = chance.randrange(len(topic.partitions))
-            target: list[int] | None = chance.sample([*world.brokers], chance.choice((2, 3, 3)))
+            count = chance.choice(world.settings.reassigned_replicas)
+            target: list[int] | None = chance.sample([*world.brokers], count)
             if chance.random() < CANCELLED_SHARE:
                 target = None
             asked = (topic.name, index, target)

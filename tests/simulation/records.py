@@ -29,6 +29,7 @@ class Batch(NamedTuple):
     leader_epoch: int
     crc: int
     producer_id: int
+    producer_epoch: int
     sequence: int
 
 
@@ -36,8 +37,8 @@ def batches_in(data: bytes | bytearray | memoryview) -> Iterator[Batch]:
     position = 0
     while position < len(data):
         base, length, epoch, _, crc, _, delta = _PREFIX.unpack_from(data, position)
-        producer_id, _, sequence = _PRODUCER.unpack_from(data, position + _PRODUCER_POSITION)
-        yield Batch(base, base + delta + 1, epoch, crc, producer_id, sequence)
+        producer = _PRODUCER.unpack_from(data, position + _PRODUCER_POSITION)
+        yield Batch(base, base + delta + 1, epoch, crc, *producer)
         position += length + 12
 
 
@@ -78,7 +79,7 @@ class PartitionLedger:
         self.written: dict[tuple[int, int], Batch] = {}
         """By (leader epoch, base offset)."""
         self.leaders: dict[int, Process] = {}
-        self.sequences: set[tuple[int, int]] = set()
+        self.sequences: set[tuple[int, int, int]] = set()
         self.electable: frozenset[int] = frozenset()
         """ISR and eligible leader replicas, by the metadata log."""
         self.leader_epoch = -1

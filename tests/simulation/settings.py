@@ -6,6 +6,7 @@ import random
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
+from tests.simulation.ageing.settings import AGEING_FAULTS, AgeingPlan, draw_ageing
 from tests.simulation.archive.settings import BACKED_UP, TIERED, ArchivePlan, draw_archive
 from tests.simulation.broker_node import BrokerTimes
 from tests.simulation.mistakes.settings import FAULTS_BESIDE_MISTAKES, draw_mistakes
@@ -59,6 +60,10 @@ ARCHIVED_FROM = 300_000
 """In seeds from here on, the cluster has an archive, and the operator makes no mistakes."""
 
 
+AGEING_FROM = 400_000
+"""In seeds from here on, all features run together, disks rot and days pass."""
+
+
 def is_upgraded(seed: int) -> bool:
     """Every second of these seeds begins with controllers of the first release."""
     return seed >= REASSIGNED_FROM and seed % 2 == 1
@@ -104,12 +109,15 @@ class Settings:
     leader_imbalance_check_ms: int = 2_000
     reassign_pause_s: float | None = None
     """Mean time between two reassignments; None: partitions stay where they are."""
+    reassigned_replicas: tuple[int, ...] = (2, 3, 3)
+    """How many replicas a reassignment asks for, one of these."""
     delete_pause_s: float | None = None
     """Mean time between two deletions of records; None: there are none."""
     upgraded: bool = False
     """The controllers begin with the first release, and are upgraded during the trouble."""
     share_group: GroupSettings | None = None
     archive: ArchivePlan | None = None
+    ageing: AgeingPlan | None = None
     mistakes: tuple[str, ...] = ()
     """Kinds of mistakes, which an operator makes one after the other."""
     calm_share: float = 0.5
@@ -148,6 +156,30 @@ def settings_of(seed: int) -> Settings:
     )
     if seed < DELETED_FROM:
         return drawn
+    if seed >= AGEING_FROM:
+        return replace(
+            drawn,
+            ageing=draw_ageing(chance),
+            archive=replace(draw_archive(chance), transactions=0, lag_ms_max=1_000),
+            share_group=replace(
+                draw_group(chance), workers=2, echo_share=0.0, state_segment_bytes=8_192
+            ),
+            brokers=chance.choice((3, 4)),
+            topics=(BACKED_UP, TIERED, TOPIC),
+            partitions=1,
+            producers=("plain",),
+            produce_pause_s=0.4,
+            trouble_s=15.0,
+            recovery_s=25.0,
+            fault_pause_s=chance.choice((0.5, 1.0)),
+            patience_s=(0.3, 1.0),
+            segment_bytes=chance.choice((1_024, 4_096)),
+            durable=False,
+            upgraded=False,
+            reassign_pause_s=chance.choice((None, 1.0)),
+            reassigned_replicas=(3,),
+            weights=weights | {kind: chance.choice((1.0, 4.0)) for kind in AGEING_FAULTS},
+        )
     if seed >= ARCHIVED_FROM:
         return replace(
             drawn,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import random
+import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -21,7 +22,7 @@ from controller.settings import ControllerSettings
 from controller.upgrades import FIRST_RELEASE, THIS_RELEASE
 from ottla.core.errors import ErrorCode
 from tests.simulation.broker_node import CLUSTER_ID, BrokerNode
-from tests.simulation.clients import Client, Consumer, Producer
+from tests.simulation.clients import RECORDS_MS, Client, Consumer, Producer
 from tests.simulation.controller_node import ControllerNode
 from tests.simulation.deleter import Deleter
 from tests.simulation.disk import Disk
@@ -52,6 +53,9 @@ class World:
     end        everything is compared once more
     """
 
+    ledger_type = Ledger
+    faults_type = Faults
+
     def __init__(self, seed: int, settings: Settings, log: EventLog | None = None) -> None:
         self.seed = seed
         self.settings = settings
@@ -61,7 +65,7 @@ class World:
         self.network = Network(self.loop, self.random())
         self.network.slow_share = settings.slow_share
         self.network.overtaking = settings.overtaking
-        self.ledger = Ledger(self._fail)
+        self.ledger = self.ledger_type(self._fail)
         self.oracle = MetadataOracle(self.ledger, durable=settings.durable)
         self.quorum = Quorum(
             self.loop, self.network, self.random(), settings.controllers, self.committed
@@ -95,6 +99,10 @@ class World:
     def _fail(self, text: str) -> None:
         self.note("VIOLATION", "%s", text)
         self.loop.fail(Violation(text))
+
+    def _bug_logged(self, text: str, *arguments: object, exc_info: object = None) -> None:
+        """The product recovers from unexpected exceptions, which would hide them."""
+        self.ledger.fail(f"{text % arguments}: {sys.exception() or exc_info!r}")
 
     def note(self, who: str, text: str, *args: object) -> None:
         if self.event_log is not None:
@@ -287,7 +295,7 @@ class World:
 
     async def trouble_and_recovery(self) -> None:
         settings = self.settings
-        faults = Faults(self)
+        faults = self.faults_type(self)
         self.troubled = True
         if settings.reassign_pause_s is not None:
             operator = self.new_client("operator")
@@ -330,6 +338,9 @@ class World:
     @property
     def broker_hosts(self) -> list[str]:
         return [f"b{broker_id}" for broker_id in self.brokers]
+
+    def record_timestamp_ms(self) -> int:
+        return RECORDS_MS
 
     def topic_configs(self, name: str) -> dict[str, str]:
         configs = {"segment.bytes": str(self.settings.segment_bytes)}
@@ -390,6 +401,7 @@ class World:
                     timeout_s=chance.choice(settings.timeouts_s),
                     patience_s=chance.choice(settings.patience_s),
                     running=lambda: self.producing,
+                    timestamp_ms=self.record_timestamp_ms,
                 )
                 self.producers.append(producer)
                 client.process.spawn(producer.run())

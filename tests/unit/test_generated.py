@@ -20,6 +20,7 @@ CONTRACTS = {
     "transactions": "broker",
     "high_watermarks": "broker",
     "links": "broker",
+    "repair": "broker",
     "shares": "broker",
     "gateway": "broker",
 }

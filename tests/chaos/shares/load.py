@@ -17,13 +17,14 @@ from contextlib import suppress
 from pathlib import Path
 
 from ottla.client.admin import Admin
+from ottla.client.security import Security
 from ottla.core.errors import OttlaError
 from ottla.local.plan import SettingValue
 from tests.chaos.availability import Injury, gaps
 from tests.chaos.checker import Final, Kind, Violation
 from tests.chaos.history import TopicHistory, key_and_number
 from tests.chaos.shares.checker import Account, check_shares, progress
-from tests.chaos.shares.history import Action, Delivery, Job, Period, ShareHistory
+from tests.chaos.shares.history import Action, Delivery, Job, Period, Position, ShareHistory
 from tests.chaos.shares.workers import Program, Worker, configure_group
 from tests.conformance.clients.confluent_kafka import client, shares
 from tests.support.waiting import WaitTimeoutError, attempts
@@ -60,16 +61,27 @@ class ShareLoad:
     """Workers reach the cluster with the settings `connect`, and append their errors to `log`."""
 
     def __init__(
-        self, bootstrap: str, topic: TopicHistory, connect: Mapping[str, str], log: Path
+        self,
+        bootstrap: str,
+        topic: TopicHistory,
+        connect: Mapping[str, str],
+        log: Path,
+        *,
+        security: Security | None = None,
+        workers: int = WORKERS,
+        mishap_seconds: float = MISHAP_SECONDS,
     ) -> None:
         self.history = ShareHistory(topic.name, LOCK_SECONDS, DELIVERY_LIMIT)
         self._bootstrap = bootstrap
+        self._security = security
+        self._workers = workers
+        self._mishap_seconds = mishap_seconds
         self._topic = topic
         self._log = log
         self._variables = {
             **os.environ,
             "PYTHONPATH": str(Path(__file__).parents[3]),
-            shares.SETTINGS_VARIABLE: json.dumps({**connect, **_CLIENT}),
+            shares.SETTINGS_VARIABLE: json.dumps({**_CLIENT, **connect}),
         }
         self._programs: list[Program] = []
         self._leader_epochs: dict[int, int] = {}
@@ -79,16 +91,16 @@ class ShareLoad:
         self._changing = threading.Lock()
 
     def start(self) -> None:
-        configure_group(self._bootstrap, SHARE_GROUP, self.history)
+        configure_group(self._bootstrap, SHARE_GROUP, self.history, security=self._security)
         self.observe_leaders()
         with self._changing:
-            for _ in range(WORKERS):
+            for _ in range(self._workers):
                 self._start_worker()
 
     def observe_leaders(self) -> None:
         """Note the partitions whose leader epoch has risen since the last call."""
         asked_at = time.monotonic()
-        with Admin(self._bootstrap) as admin:
+        with Admin(self._bootstrap, security=self._security) as admin:
             partitions = admin.describe_topic(self._topic.name).partitions
         for each in partitions:
             if each.leader_epoch > self._leader_epochs.setdefault(each.index, each.leader_epoch):
@@ -108,7 +120,7 @@ class ShareLoad:
         """Wait until the group's start offsets reach the end of the topic, or return why not."""
         self._end_mishaps()
         ends = {index: records[-1][0] + 1 for index, records in final.items() if records}
-        with Admin(self._bootstrap) as admin, suppress(WaitTimeoutError):
+        with Admin(self._bootstrap, security=self._security) as admin, suppress(WaitTimeoutError):
             for _ in attempts(seconds_max=seconds_max, pause_seconds=0.2):
                 self._check_workers()
                 offsets = admin.share_offsets(SHARE_GROUP)
@@ -129,13 +141,7 @@ class ShareLoad:
         self.observe_leaders()
         now = time.monotonic()
         self.history.faults = [Period(each.began_at, each.whole_at or now) for each in injuries]
-        sent_at = {ack.identity: ack.at - _PRODUCER_DELAY_SECONDS for ack in self._topic.acks}
-        jobs = {
-            (partition, offset): Job(identity, sent_at.get(identity, 0.0))
-            for partition, records in final.items()
-            for offset, identity in records
-        }
-        account, violations = check_shares(self.history, jobs)
+        account, violations = check_shares(self.history, self.jobs(final))
         # A partition's only worker can stall, and then be killed.
         mishap_seconds = slack * (LOCK_SECONDS + SESSION_SECONDS)
         return account, violations + [
@@ -149,6 +155,14 @@ class ShareLoad:
             for gap in gaps(times, injuries, slack=slack)
             if gap.seconds > gap.allowed_seconds + mishap_seconds
         ]
+
+    def jobs(self, final: Final) -> dict[Position, Job]:
+        sent_at = {ack.identity: ack.at - _PRODUCER_DELAY_SECONDS for ack in self._topic.acks}
+        return {
+            (partition, offset): Job(identity, sent_at.get(identity, 0.0))
+            for partition, records in final.items()
+            for offset, identity in records
+        }
 
     def _check_workers(self) -> None:
         if any(program.has_failed for program in self._programs):
@@ -169,7 +183,7 @@ class ShareLoad:
         mishap = None
         with self._changing:
             if time.monotonic() >= self._mishap_at:
-                self._mishap_at = time.monotonic() + MISHAP_SECONDS
+                self._mishap_at = time.monotonic() + self._mishap_seconds
                 mishap = next(self._mishaps)
             if mishap == "kill":
                 worker.program.kill()

@@ -16,6 +16,7 @@ from typing import IO
 
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
+from ottla.client.security import Security
 from tests.chaos.history import identity_of
 from tests.chaos.shares.history import CONFIRMED, Action, Delivery, ShareHistory
 
@@ -23,7 +24,12 @@ PRODUCER = "producer"
 
 
 def configure_group(
-    bootstrap: str, group: str, history: ShareHistory, isolation: str = "read_uncommitted"
+    bootstrap: str,
+    group: str,
+    history: ShareHistory,
+    isolation: str = "read_uncommitted",
+    *,
+    security: Security | None = None,
 ) -> None:
     """Let the group start at the earliest offset, with the limits that its history assumes."""
     settings = {
@@ -33,7 +39,7 @@ def configure_group(
         "share.isolation.level": isolation,
     }
     changes = [ConfigChange(name, ConfigOperation.SET, value) for name, value in settings.items()]
-    with Admin(bootstrap) as admin:
+    with Admin(bootstrap, security=security) as admin:
         admin.alter_configs(ConfigResource(ResourceKind.GROUP, group), changes)
 
 

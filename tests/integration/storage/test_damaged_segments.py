@@ -1,4 +1,4 @@
-"""A replica with a damaged segment is copied again from its leader, unless it is the only one."""
+"""A damaged segment is repaired under load. The only copy keeps serving its other records."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def damage(folder: Path) -> tuple[Path, bytes, int]:
 
 
 @pytest.mark.parametrize("found_by", ["its start", "a reader"])
-def test_a_damaged_replica_is_made_again_from_its_leader(tmp_path: Path, found_by: str) -> None:
+def test_a_damaged_replica_is_repaired_from_another(tmp_path: Path, found_by: str) -> None:
     topic = "rotten"
     settings: dict[str, str | int | bool] = {"log.segment.bytes": SEGMENT_BYTES}
     with Cluster(brokers=3, settings=settings, directory=tmp_path / "cluster") as cluster:
@@ -52,23 +52,20 @@ def test_a_damaged_replica_is_made_again_from_its_leader(tmp_path: Path, found_b
             victim = cluster.leader(topic, 0)
             folder = cluster.directory / f"node-{victim}" / "log" / f"{topic}-0"
             if found_by == "a reader":
-                first, damaged, offset = damage(folder)
+                _, _, offset = damage(folder)
                 assert read_one(cluster, topic, offset) == offset
             else:
                 cluster.stop(victim)
-                first, damaged, _ = damage(folder)
+                first, _, _ = damage(folder)
                 first.with_suffix(INDEX_SUFFIX).unlink()  # so that the start reads the segment
                 cluster.start(victim)
-            wait_until(lambda: bool(aside(folder)), "the folder is put aside")
+            wait_until(lambda: "repaired from broker" in cluster.log(victim), "the repair")
             cluster.wait_in_sync(topic)
             producer.wait_every_key_after(time.monotonic())
             ledger = producer.finish()
         assert not ledger.failed
         account(ledger, asyncio.run(read_all(cluster.bootstrap, topic)))
-        (kept,) = aside(folder)
-        assert (kept / first.name).read_bytes() == damaged
-        text = cluster.log(victim)
-        assert f"the log of {topic}-0 is damaged: it was renamed to {kept}" in text
+        assert not aside(folder)
         cluster.stop_all()
         contents = {
             b"".join(part.read_bytes() for part in sorted(found.glob(f"*{LOG_SUFFIX}")))
@@ -109,11 +106,12 @@ def test_the_only_copy_is_left_as_it_is(tmp_path: Path) -> None:
         log = cluster.directory / "node-1" / "log"
         first, damaged, _ = damage(log / f"{topic}-0")
         first.with_suffix(INDEX_SUFFIX).unlink()
-        sizes = {path: path.stat().st_size for path in first.parent.iterdir()}
+        sizes = {path: path.stat().st_size for path in first.parent.glob("*.log")}
         cluster.start(1)
-        wait_until(lambda: partitions(cluster, topic)[0].leader_id is None, "it has no leader")
-        wait_until(lambda: "no live replica has all of it" in cluster.log(1), "that is said")
+        wait_until(lambda: "no other replica and no archive" in cluster.log(1), "that is said")
+        later = int(sorted(sizes)[1].stem)
+        assert read_one(cluster, topic, later) == later
         assert partitions(cluster, topic)[1].leader_id == 1
         assert first.read_bytes() == damaged
-        assert {path: path.stat().st_size for path in first.parent.iterdir()} == sizes
+        assert {path: path.stat().st_size for path in sizes} == sizes
         assert not aside(first.parent)

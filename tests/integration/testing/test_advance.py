@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -54,6 +55,17 @@ def test_old_segments_roll_and_expire_one_by_one(cluster: Cluster, admin: Admin)
         write(cluster, topic, b"value")
         cluster.advance(days=4)
     assert log_start(admin, topic) == 1
+
+
+def test_tiered_records_expire_with_the_next_upload(tmp_path: Path) -> None:
+    with Cluster(1, archive=tmp_path) as cluster, Admin(cluster.bootstrap) as admin:
+        topic = cluster.fresh_topic(settings={"remote.storage.enable": True})
+        for name in ("old", "new"):
+            write(cluster, topic, b"value")
+            admin.create_restore_point(name)
+            cluster.advance(days=4)
+        admin.create_restore_point("later")
+        assert wait_until(lambda: log_start(admin, topic)) == 1
 
 
 def test_compaction_waits_for_its_lag(cluster: Cluster) -> None:

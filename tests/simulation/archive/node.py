@@ -74,8 +74,10 @@ class ArchiveNode(BrokerNode):
 
     world: ArchiveWorld
     retention_interval_ms = 500
+    transaction_settings = TransactionSettings(topic_num_partitions=2, commit_timeout_ms=1_000)
 
     def add_services(self, tasks: asyncio.TaskGroup) -> None:
+        super().add_services(tasks)
         world, plan, replicas = self.world, self.world.plan, self.replicas
         assert replicas is not None
         peers = _Peers(world)
@@ -86,7 +88,7 @@ class ArchiveNode(BrokerNode):
             self.client,
             world.next_producer_id,
             peers,
-            TransactionSettings(topic_num_partitions=2, commit_timeout_ms=1_000),
+            self.transaction_settings,
             self.process,
             node_id=self.broker_id,
         )

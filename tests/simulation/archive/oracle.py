@@ -22,6 +22,9 @@ from tests.simulation.records import Key, PartitionLedger
 if TYPE_CHECKING:
     from tests.simulation.archive.world import ArchiveWorld
 
+_Transaction = tuple[int, int]
+"""Producer id and producer epoch, which rises with each transaction."""
+
 
 class _Wrong(Exception):
     """An invariant does not hold."""
@@ -50,10 +53,11 @@ class ArchiveOracle:
         self._compared: set[tuple[Key, bytes]] = set()
         self._committed_before: dict[Key, int] = {}
         """The ends of the committed logs when `manifest` was committed."""
-        self._first_records: defaultdict[int, dict[Key, int]] = defaultdict(dict)
-        self._commits: defaultdict[int, dict[Key, int]] = defaultdict(dict)
-        self._aborts: defaultdict[int, dict[Key, int]] = defaultdict(dict)
-        """All three are by producer id, which no two transactions share."""
+        self._open: dict[tuple[Key, int], _Transaction] = {}
+        """By partition and producer id."""
+        self._first_records: defaultdict[_Transaction, dict[Key, int]] = defaultdict(dict)
+        self._commits: defaultdict[_Transaction, dict[Key, int]] = defaultdict(dict)
+        self._aborts: defaultdict[_Transaction, dict[Key, int]] = defaultdict(dict)
 
     def partition(self, key: Key) -> Partition:
         for topic in self.manifest.topics:
@@ -66,12 +70,13 @@ class ArchiveOracle:
     def note_batch(self, key: Key, data: bytes) -> None:
         self._batches[key].append(data)
         header = read_header(data)
-        if header.is_transactional:
-            offsets = self._first_records
-            if header.is_control and (marker := read_marker(data, 0, header)):
+        if header.is_control and (marker := read_marker(data, 0, header)):
+            if ended := self._open.pop((key, header.producer_id), None):
                 is_commit = marker.control_type is ControlRecordType.COMMIT
-                offsets = self._commits if is_commit else self._aborts
-            offsets[header.producer_id].setdefault(key, header.base_offset)
+                (self._commits if is_commit else self._aborts)[ended][key] = header.base_offset
+        elif header.is_transactional:
+            begun = self._open[key, header.producer_id] = header.producer_id, header.producer_epoch
+            self._first_records[begun].setdefault(key, header.base_offset)
 
     def note_deletion(self, request: DeleteRecordsRequest) -> None:
         for topic in request.topics:
@@ -165,9 +170,13 @@ class ArchiveOracle:
         before, self.manifest = self.manifest, manifest
         self._check_points(before)
         for place, ledger in self._ledger.partitions.items():
-            ledger.deleted_to = max(ledger.deleted_to, self.partition(place).end_offset)
+            if self._has_retention(place):
+                ledger.deleted_to = max(ledger.deleted_to, self.partition(place).end_offset)
             self._committed_before[place] = ledger.committed_end
         counts["archive: manifests"] += 1
+
+    def _has_retention(self, key: Key) -> bool:
+        return True
 
     def _check_partition(self, topic: Topic, index: int, partition: Partition) -> set[str]:
         """Returns the objects that it names."""
@@ -235,14 +244,15 @@ class ArchiveOracle:
     ) -> None:
         """Compares those that began above all deletions."""
         low, end = max(partition.start_offset, self.deleted_to[key]), partition.end_offset
-        opened = {one.producer_id for one in partition.open_transactions}
-        aborted = {one.producer_id for extent in extents for one in extent.aborted}
-        for producer_id, firsts in self._first_records.items():
+        opened = {(one.producer_id, one.first_offset) for one in partition.open_transactions}
+        aborted = {(one.producer_id, one.first_offset) for part in extents for one in part.aborted}
+        for transaction, firsts in self._first_records.items():
             if low <= firsts.get(key, end) < end:
-                is_aborted = self._aborts[producer_id].get(key, end) < end
-                is_open = not is_aborted and self._commits[producer_id].get(key, end) >= end
-                if (producer_id in opened, producer_id in aborted) != (is_open, is_aborted):
-                    raise _Wrong(f"{where}, and the wrong state of transaction {producer_id}")
+                is_aborted = self._aborts[transaction].get(key, end) < end
+                is_open = not is_aborted and self._commits[transaction].get(key, end) >= end
+                entry = (transaction[0], firsts[key])
+                if (entry in opened, entry in aborted) != (is_open, is_aborted):
+                    raise _Wrong(f"{where}, and the wrong state of transaction {transaction}")
 
     def _check_points(self, before: Manifest) -> None:
         manifest = self.manifest
@@ -267,11 +277,11 @@ class ArchiveOracle:
         self._check_whole(ends)
 
     def _check_whole(self, ends: Mapping[Key, int]) -> None:
-        for producer_id, firsts in self._first_records.items():
-            commits = self._commits[producer_id]
+        for transaction, firsts in self._first_records.items():
+            commits = self._commits[transaction]
             found = {commits.get(key, ends[key]) < ends[key] for key in firsts if key in ends}
             if len(found) > 1:
-                raise _Wrong(f"its point has a part of the committed transaction {producer_id}")
+                raise _Wrong(f"its point has a part of the committed transaction {transaction}")
 
     # ---- reading
 

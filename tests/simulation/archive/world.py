@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import sys
 from collections.abc import Callable, Coroutine
 from contextlib import ExitStack
 from typing import Any
@@ -42,13 +41,15 @@ _SMALL = (
 class ArchiveWorld(World):
     """A World with an archive. `archived` checks it."""
 
+    archive_oracle_type = ArchiveOracle
+
     def __init__(self, seed: int, settings: Settings, log: EventLog | None = None) -> None:
         super().__init__(seed, settings, log)
         assert settings.archive is not None
         self.plan = settings.archive
-        self.archived = ArchiveOracle(self)
+        self.archived = self.archive_oracle_type(self)
         self.store = Server(self)
-        self.ledger.on_commit = self.archived.note_batch
+        self.ledger.on_commit.append(self.archived.note_batch)
         self._producer_ids = itertools.count(1_000)
 
     def new_broker(self, *arguments: Any) -> ArchiveNode:
@@ -101,13 +102,10 @@ class ArchiveWorld(World):
             undo.enter_context(mock.patch.object(coordinator.logger, "exception", self._bug_logged))
             return super().run()
 
-    def _bug_logged(self, text: str) -> None:
-        """The product recovers from unexpected exceptions, which would hide them."""
-        self.ledger.fail(f"{text}: {sys.exception()!r}")
-
     # ---- the story
 
     async def before_trouble(self) -> None:
+        await super().before_trouble()
         self.troubled = True
         node = self.node(1)
         if self.plan.transactions:
@@ -126,6 +124,7 @@ class ArchiveWorld(World):
         )
 
     async def after_recovery(self) -> None:
+        await super().after_recovery()
         await self.until(self.has_complete_point, "no restore point has everything")
         await self.admin.process.spawn(self._read_everything())
         await self.until(lambda: not self.archived.unneeded(), "unneeded objects stay")

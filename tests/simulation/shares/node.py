@@ -18,7 +18,7 @@ from broker.shares.state.settings import ShareStateSettings
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
-from tests.simulation.broker_node import BrokerNode
+from tests.simulation.broker_node import BrokerNode, as_sent
 from tests.simulation.network import Unreachable
 from tests.simulation.shares.oracle import ObservedCoordinator
 
@@ -73,6 +73,7 @@ class ShareNode(BrokerNode):
     world: ShareWorld
 
     def add_services(self, tasks: asyncio.TaskGroup) -> None:
+        super().add_services(tasks)
         world, group, clock = self.world, self.world.group, self.process
         replicas, cache, client = self.replicas, self.cache, self.client
         assert replicas is not None
@@ -81,6 +82,7 @@ class ShareNode(BrokerNode):
             prune_interval_ms=group.prune_interval_ms,
             updates_per_snapshot=group.updates_per_snapshot,
             write_timeout_ms=700,
+            topic_segment_bytes=group.state_segment_bytes,
         )
         self.coordinator = ObservedCoordinator(replicas, cache, client, stored, clock)
         self.coordinator.oracle = world.shares
@@ -162,7 +164,7 @@ class ShareNode(BrokerNode):
         try:
             for topic in response.responses if is_fetch else ():
                 for data in topic.partitions:
-                    data.records = bytes(data.records.read()) if data.records else b""
+                    data.records = as_sent(data.records)
         except (OSError, ProtocolError):
             return None  # the connection fails while it sends
         return response

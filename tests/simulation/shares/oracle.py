@@ -33,7 +33,7 @@ class ShareOracle:
         self._counts = counts
         self._histories: defaultdict[int, list[History]] = defaultdict(list)
         self._values: dict[tuple[int, int], bytes | None] = {}
-        ledger.on_commit = self._committed
+        ledger.on_commit.append(self._committed)
 
     def joined(self, member_id: str) -> None:
         self.outdated[member_id] = [old for all_ in self._histories.values() for old in all_[:-1]]

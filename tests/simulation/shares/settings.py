@@ -22,6 +22,7 @@ class GroupSettings:
     has_dead_letters: bool = True
     updates_per_snapshot: int = 5
     prune_interval_ms: int = 2_000
+    state_segment_bytes: int = 100 << 20
     reset_pause_s: float | None = None
     """The mean time between two resets or deletions of the group's offsets. None: never."""
     echo_share: float = 0.0

@@ -199,6 +199,9 @@ class Worker:
         """The response must contain each acquired record as it is committed."""
         log = self._world.shares.current[data.partition_index].log
         batches = [batch for batch in batches_in(data.records) if batch == log.at(batch.base)]
+        if batches:
+            key = (self._world.topic_id, data.partition_index)
+            self._world.ledger.consumed(*key, batches[0].base, data.records)
         for acquired in data.acquired_records:
             for offset in range(acquired.first_offset, acquired.last_offset + 1):
                 if not any(batch.base <= offset < batch.next for batch in batches):

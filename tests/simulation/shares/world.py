@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import sys
 from contextlib import ExitStack, suppress
 from typing import Any
 from unittest import mock
@@ -74,10 +73,6 @@ class ShareWorld(World):
             log.deleted_to = max(log.deleted_to, offset)
         self.counts["share state: prunings"] += 1
         return delete_before(replica, offset)
-
-    def _bug_logged(self, text: str, *arguments: object, exc_info: object = None) -> None:
-        """The product recovers from unexpected exceptions, which would hide them."""
-        self.ledger.fail(f"{text % arguments}: {sys.exception() or exc_info!r}")
 
     # ---- the story
 

@@ -16,7 +16,9 @@ from tests.support.cluster.shell import BIN
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
-RECOVERIES = (ROOT / "docs" / "recovery.md").read_text("utf-8")
+RECOVERIES = "".join(
+    (ROOT / "docs" / page).read_text("utf-8") for page in ("recovery.md", "damage.md")
+)
 
 
 def ottla(cluster, command):
@@ -33,7 +35,7 @@ def ottla(cluster, command):
 
 
 def documented(cluster, command, **placeholders):
-    """Run a command that docs/recovery.md prints, and return its output."""
+    """Run a command that docs/recovery.md or docs/damage.md prints, and return its output."""
     assert command in RECOVERIES
     for name, value in placeholders.items():
         command = command.replace(name, shlex.quote(str(value)))

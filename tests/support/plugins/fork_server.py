@@ -110,6 +110,7 @@ def _inherited(process: int | str, environment: dict[str, str]) -> object:
         [line for line in status if line.startswith(("Uid", "Gid", "Umask", "Cpus"))],
         [link.readlink() for link in sorted((folder / "ns").iterdir())],
         (folder / "limits").read_text(),
+        (folder / "cgroup").read_text(),
         {name: value for name, value in environment.items() if name.startswith(_READ_AT_START)},
     )
 

@@ -105,6 +105,7 @@ def calls_as(
         Call(internal, "/ottla.links.v1.Links/AuditEntries", link, {}),
         Call(internal, "/ottla.links.v1.Links/Archiving", link, {}),
         Call(internal, "/ottla.links.v1.Links/Gateway", link, {}),
+        Call(internal, "/ottla.links.v1.Links/Repair", link, {}),
     ]
     if raft is None:
         return calls

@@ -1,0 +1,217 @@
+"""The steps of which events and rounds consist. Each raises an AssertionError for a violation."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import random
+import shutil
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+
+from ottla.client.model import OffsetSpec, PartitionDescription
+from tests.chaos import bank
+from tests.chaos.churn import TOPIC_PREFIX
+from tests.chaos.clients import CLIENT_LOG
+from tests.chaos.history import Place
+from tests.chaos.scene import not_in_sync
+from tests.chaos.shares.history import Period
+from tests.chaos.year.cluster import SECONDS_MAX, STEP_DAYS_MAX, AgeingCluster
+from tests.chaos.year.load import PLACES, Load, share_starts
+from tests.chaos.year.model import PROFILES, Model, Promised, Reading
+from tests.chaos.year.reading import list_offsets, read_all, read_records, retry
+from tests.chaos.year.rot import Rot
+from tests.chaos.year.visitors import Visitors
+from tests.support.archive.restores import restore
+from tests.support.storage.rot import replica_folder
+from tests.support.waiting import attempts
+
+UNCHECKED_SECONDS = 1.2
+"""A broker may send a batch unchecked for one second after it has appended the batch."""
+VIOLATIONS_SHOWN = 10
+
+
+def require_none(violations: Iterable[object], where: str) -> None:
+    if found := [*map(str, violations)]:
+        lines = [f"{len(found)} violations {where}", *found[:VIOLATIONS_SHOWN]]
+        raise AssertionError("\n  ".join(lines))
+
+
+class Year:
+    """A running cluster with its load and its model. Only one thread may use it."""
+
+    def __init__(self, cluster: AgeingCluster, archive: Path, seed: int) -> None:
+        self.cluster = cluster
+        self.archive = archive
+        self.rng = random.Random(f"operations {seed}")
+        self.model = Model()
+        self.load = Load(cluster, self.model, seed)
+        self.visitors = Visitors(cluster, self.model, seed)
+        self.rot = Rot(seed)
+        self.client_errors: list[str] = []
+        self.readings = 0
+        self._jumped_to_day = 0.0
+
+    # Waiting
+
+    def wait(self, what: str, missing: Callable[[], object], pause_seconds: float = 0.5) -> None:
+        """Wait until nothing is missing. Fail at once if a node or a client ends."""
+        CLIENT_LOG.info("waiting for %s", what)
+        left = None
+        for _ in attempts(
+            lambda: f"{what}: {left}", seconds_max=SECONDS_MAX, pause_seconds=pause_seconds
+        ):
+            assert not self.cluster.ended, f"nodes {self.cluster.ended} ended by themselves"
+            require_none(self.client_errors, "in the clients")
+            if not (left := missing()):
+                return
+
+    def wait_in_sync(self) -> None:
+        self.wait(
+            "all replicas in sync", lambda: not_in_sync(self.cluster.admin, self.cluster.node_ids)
+        )
+
+    def wait_compacted(self) -> None:
+        def replaced() -> object:
+            records = read_records(self.cluster, [PROFILES])[PROFILES]
+            require_none(self.model.check_profiles(records), "during compaction")
+            return self.model.replaced(records)
+
+        self.wait("compaction", replaced, pause_seconds=2.0)
+
+    # Changes
+
+    @contextlib.contextmanager
+    def disturbing(self) -> Iterator[None]:
+        """During the block, workers of the share group may lose their connections and locks."""
+        faults, began_at = self.load.shares.history.faults, time.monotonic()
+        index = len(faults)
+        faults.append(Period(began_at, math.inf))
+        yield
+        faults[index] = Period(began_at, time.monotonic())
+
+    def pass_days(self, days: float) -> None:
+        steps = math.ceil(days / STEP_DAYS_MAX)
+        for _ in range(steps):
+            self.wait("new records", self.load.watch_producers())
+            self.jump(days / steps)
+
+    def jump(self, days: float) -> None:
+        cluster, day = self.cluster, self.cluster.day + days
+        CLIENT_LOG.info("moving the clocks to day %.1f", day)
+        retry(lambda: cluster.advance(days=max(0.0, day - cluster.day)))
+        self.model.note_jump(self._jumped_to_day)
+        self._jumped_to_day = day
+
+    def damage(self, share: float, copies: int = 1) -> None:
+        """Flip a bit in a batch of this share of the partitions, and in some indexes."""
+        self.wait_in_sync()
+        replicas = self.replicas()
+        places = self.rng.sample(sorted(replicas), round(share * len(replicas)))
+        ends = list_offsets(self.cluster, places, OffsetSpec.LATEST)
+        time.sleep(UNCHECKED_SECONDS)
+        count = len(self.rot.flips)
+        for number, place in enumerate(places):
+            folders = [replica_folder(self.cluster, node, *place) for node in replicas[place]]
+            self.rot.hit_batch(folders, ends[place], copies)
+            if number % 3 == 0:
+                self.rot.hit_index(folders)
+        for flip in self.rot.flips[count:]:
+            CLIENT_LOG.info("flipped %s", flip)
+
+    def scrub(self) -> None:
+        admin = self.cluster.admin
+        self.wait("a scrub", lambda: [one for one in retry(admin.start_scrub) if one.error])
+        self.wait(
+            "the scrub and its repairs",
+            lambda: [
+                one
+                for one in retry(admin.scrub_status)
+                if one.is_running or one.damage or one.error
+            ],
+        )
+        self.rot.note_scrubbed()
+
+    def replicas(self) -> dict[Place, list[int]]:
+        """Of all topics that stay, including the internal ones."""
+        return {place: list(one.replicas) for place, one in self._partitions().items()}
+
+    def assign(self, replicas: Mapping[Place, Sequence[int]]) -> None:
+        """Give the partitions these replicas, and let the first one lead."""
+
+        def unfinished() -> list[Place]:
+            retry(lambda: self.cluster.admin.elect_leaders(replicas))
+            now = self._partitions()
+            return [
+                place
+                for place, nodes in replicas.items()
+                if (now[place].leader_id, *now[place].replicas) != (nodes[0], *nodes)
+            ]
+
+        retry(lambda: self.cluster.admin.alter_reassignments(replicas))
+        self.wait("the new replicas and leaders", unfinished)
+
+    def lead(self, node: int) -> None:
+        """Let a node lead all its partitions, so that its replicas serve readers and groups."""
+        replicas = self.replicas()
+        self.assign({place: sorted(replicas[place], key=node.__ne__) for place in replicas})
+
+    def _partitions(self) -> dict[Place, PartitionDescription]:
+        return {
+            (topic.name, one.index): one
+            for topic in retry(lambda: self.cluster.admin.list_topics(internal=True))
+            for one in topic.partitions
+            if not topic.name.startswith(TOPIC_PREFIX)
+        }
+
+    # Checks
+
+    def check(self, node: int) -> Reading:
+        """Compare all that the leaders return with the model."""
+        reading = self._compare(self.cluster, node, self.load.promised(), f"through node {node}")
+        require_none(self.load.check_groups(reading), "in the groups")
+        self.check_nodes(self.cluster)
+        return reading
+
+    def check_restore(self, *, is_download: bool) -> None:
+        """Restore the present state into a new cluster, and compare that with the model."""
+        promised, starts = self.load.promised(), share_starts(self.cluster)
+        name, folder = f"reading-{self.readings}", self.archive.with_name("restored")
+        point = retry(
+            lambda: (
+                next(
+                    (one for one in self.cluster.admin.list_restore_points() if one.name == name),
+                    None,
+                )
+                or self.cluster.admin.create_restore_point(name)
+            )
+        )
+        with AgeingCluster(1, folder, self.archive) as new:
+            restore(new, cluster_id=point.cluster_id, point_name=name, is_download=is_download)
+            self._compare(new, 1, promised, "after a restore")
+            assert bank.audit(new) >= promised.transfers, "the restore lost a commit"
+            restored = share_starts(new)
+            assert all(restored.get(n, 0) >= starts[n] for n in starts), (restored, starts)
+            self.check_nodes(new)
+        self.cluster.admin.forget_restore_point(name)
+        shutil.rmtree(folder)
+
+    @staticmethod
+    def check_nodes(cluster: AgeingCluster) -> None:
+        for node in cluster.node_ids:
+            _, found, rest = cluster.log(node).partition("Traceback")
+            assert not found, f"node {node} logged a traceback{rest[:3_000]}"
+        for node, group in cluster.memory_groups.items():
+            assert not group.kills, f"a process of node {node} was killed at its memory limit"
+
+    def _compare(
+        self, cluster: AgeingCluster, node: int, promised: Promised, where: str
+    ) -> Reading:
+        CLIENT_LOG.info("reading everything %s", where)
+        reading = read_all(cluster, PLACES, node)
+        reading.day = self.cluster.day  # a restored cluster has the real time
+        self.wait("the readers", lambda: self.load.readers_behind(reading))
+        require_none(self.model.check(promised, reading), where)
+        self.readings += 1
+        return reading
