@@ -38,7 +38,7 @@ SURVEY_MS: Final = 2_000
 RESERVE_BYTES_MAX: Final = 256 * MIB
 FREE_CACHES_MS: Final = 2_000
 TRIM_MS: Final = 10_000
-TRIM_BYTES: Final = 32 * MIB
+TRIM_BYTES: Final = 4 * MIB
 """Freed memory is returned to the system if the process has grown by this much."""
 
 
