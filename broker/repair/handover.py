@@ -1,12 +1,14 @@
-"""Keeps the log of a replica that a reassignment has removed, until the leader does not need it.
+"""Keeps a log that is to be deleted until the leader does not need it.
 
-The log may be the only intact copy of a batch. A replica that was added has read the leader's whole
-log, and so has found its damage. If none was added, the leader checks its log first.
+The log may be the only intact copy of a batch, so the leader checks its own log first. This applies
+to a replica that a reassignment removes, and to an outdated one that is to be copied anew. If the
+reassignment has added a replica, that one has read the leader's whole log and found its damage.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from typing import TYPE_CHECKING, Final
 
@@ -19,6 +21,7 @@ from storage.examining import check_piece
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
+    from broker.replication.compaction import CompactionContext
     from broker.replication.leaving_logs import LeavingLogs
     from broker.replication.replica import Replica
     from ottla.core.clock import Clock
@@ -31,6 +34,8 @@ CALLS_MAX: Final = 4
 RETRY_MS: Final = 500
 STALLED_MS_MAX: Final = 60_000
 """After so long without progress, the log is set aside as stray."""
+CHECKED_MS: Final = 10_000
+"""How long the leader's check counts. An outdated follower asks once a second."""
 
 
 class Handovers:
@@ -102,3 +107,36 @@ async def take_over(repairer: Repairer, replica: Replica, request: HandOver) -> 
         if failure.error is not None or request.sender_id in failure.absent:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, f"records are damaged: {failure}")
     return HandOverProgress()
+
+
+class LeaderChecks:
+    """Reads the logs for which an outdated follower waits, one at a time."""
+
+    def __init__(self, compaction: CompactionContext) -> None:
+        self._is_checked: dict[Log, bool] = {}
+        self._reading = asyncio.Lock()
+        self._group: asyncio.TaskGroup | None = None
+        compaction.request_check = self._request
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        async with asyncio.TaskGroup() as self._group:
+            await asyncio.Event().wait()
+
+    def _request(self, log: Log) -> bool:
+        if log not in self._is_checked and self._group is not None:
+            self._is_checked[log] = False
+            start_in(self._group, self._check(log))
+        return self._is_checked.get(log, False)
+
+    async def _check(self, log: Log) -> None:
+        with contextlib.suppress(ProtocolError):  # the log is offline or deleted
+            async with self._reading:
+                offset = log.log_start_offset
+                while offset < min(log.deletions.removed.end_offset, log.written_end_offset):
+                    offset, size = await check_piece(log, offset, CHECK_BYTES)
+                    if not size:
+                        await asyncio.sleep(RETRY_MS / 1000)
+            self._is_checked[log] = True
+            await asyncio.sleep(CHECKED_MS / 1000)
+        del self._is_checked[log]

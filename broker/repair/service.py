@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import GiveUp, Request
 from broker.repair.giving_up import GivingUp
-from broker.repair.handover import Handovers, take_over
+from broker.repair.handover import Handovers, LeaderChecks, take_over
 from broker.repair.log_source import read_copy
 from broker.repair.repairer import Repairer
 from broker.repair.sources import REPLICA_MS_MAX, Sources
@@ -42,6 +42,7 @@ class RepairService:
         self._repairer = Repairer(replicas, metadata, sources, clock)
         self._giving_up = GivingUp(sources, self._repairer)
         self._handovers = Handovers(replicas.leaving_logs, metadata, sources, clock)
+        self._checks = LeaderChecks(replicas.compaction)
         self._reads = asyncio.Semaphore(READS_MAX)
         self.counts = self._repairer.counts
 
@@ -50,6 +51,7 @@ class RepairService:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._repairer.run())
             group.create_task(self._handovers.run())
+            group.create_task(self._checks.run())
 
     def ranges(self) -> list[RangeStatus]:
         """The damaged ranges of this broker's replicas."""

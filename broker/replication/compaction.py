@@ -12,6 +12,7 @@ that is copying still holds it back, or a slow copy would have to begin again an
 each subscription which deletions the leader may lack. If its log ends among them, the log is
 outdated, and the follower copies it anew. The exception is an unfinished copy of the very log that
 the leader has now. An outdated log ends below the high watermark, so it cannot join the ISR.
+It may hold the only intact copy of a batch, so it stays until the leader has checked its own log.
 
 Below metadata.version 28 nothing is sent. Deletions then stay while a replica is outside the ISR.
 """
@@ -52,7 +53,7 @@ class LeaderLog(NamedTuple):
     removed_version: int = 0
     is_follower_eligible: bool = False
     """The controller may elect the follower, so the follower must not discard its log."""
-    has_damage: bool = False
+    may_have_damage: bool = False
     """The follower may have the only intact copy of a batch."""
 
     @property
@@ -85,6 +86,8 @@ class CompactionContext:
     clock: Clock
     wait_ms_max: int
     outdated_count: int = 0
+    request_check: Callable[[Log], bool] = lambda _: True
+    """Returns whether the log has just been read for damage. If not, it begins to read it."""
 
     @property
     def has_reports(self) -> bool:
@@ -171,7 +174,11 @@ class ReplicaCompaction:
         if is_complete and position >= machine.high_watermark > log.log_start_offset:
             return None  # it has all that is committed, even if `removed` is only an estimate
         is_eligible = is_complete or follower_id in last_known
-        return LeaderLog(*removed, is_eligible, bool(log.damage.ranges))
+        may_be_outdated = log.log_start_offset < position < removed.end_offset
+        may_have_damage = bool(log.damage.ranges) or (
+            may_be_outdated and not self._context.request_check(log)
+        )
+        return LeaderLog(*removed, is_eligible, may_have_damage)
 
     def exchange(self, log: Log | None) -> Limits:
         """Send what has changed, and return the limits of this replica's compaction."""

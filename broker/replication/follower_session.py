@@ -241,7 +241,7 @@ class FollowerSession:
     def _outdated(self, followed: FollowedPartition, leader_log: LeaderLog, log_start: int) -> None:
         """The log may lack a tombstone or a marker that the leader has removed (compaction.py)."""
         self._leave(followed, tell=True)
-        if leader_log.has_damage:
+        if leader_log.may_have_damage:
             self._pause(followed, RETRY_MS_MAX, tell=False)
         elif _is_writing(followed.partition):
             self._unwritten[followed] = None

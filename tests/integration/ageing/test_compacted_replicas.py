@@ -12,7 +12,7 @@ SETTINGS = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0, "segmen
 
 @pytest.fixture
 def cluster():
-    with Cluster(brokers=3) as started:
+    with Cluster(brokers=3, settings={"ottla.scrub.interval.ms": 0}) as started:
         yield started
 
 
@@ -53,6 +53,23 @@ def test_a_key_that_is_deleted_while_a_broker_is_away_stays_deleted(cluster, day
     cluster.advance(days=2)
     assert read(cluster, topic) == [(b"kept", b"v")]
     assert ("is copied anew" in cluster.log(away)) == is_copied_anew
+
+
+def test_an_outdated_replica_repairs_its_leader_before_it_is_copied_anew(cluster):
+    settings = {**SETTINGS, "min.insync.replicas": 1}
+    topic = cluster.fresh_topic(partitions=1, replication_factor=2, settings=settings)
+    away = cluster.leader(topic, 0)
+    write(cluster, topic, (b"gone", b"v"), (b"kept", b"v"))
+    cluster.stop(away)
+    write(cluster, topic, (b"gone", None))
+    cluster.advance(hours=2)
+    cluster.advance(days=9)
+    flip(replica_folder(cluster, cluster.leader(topic, 0), topic), 1)
+
+    cluster.start(away)
+    cluster.wait_in_sync(topic)
+    assert "is copied anew" in cluster.log(away)
+    assert read(cluster, topic) == [(b"kept", b"v")]
 
 
 def test_a_wrong_offset_does_not_make_compaction_drop_the_newest_value(cluster):
