@@ -3,9 +3,10 @@
     TIMESTAMP-OFFSET.torn       what a crash left unfinished
     TIMESTAMP-OFFSET.cut        anything else that a start cut off; it may hold acknowledged records
     TIMESTAMP-OFFSET.given-up   a range that the operator gave up
+    TIMESTAMP-OFFSET.replaced   a file that somebody put in the place of an open segment
 
 The files are in the log's folder. Those of the newest EVENTS_MAX timestamps of each kind stay.
-Only the operator removes a range that was given up.
+Only the operator removes the last two kinds.
 """
 
 from __future__ import annotations
@@ -83,7 +84,7 @@ class Keeper:
         path, size = self._path(offset, suffix), self._vfs.open(source, OpenMode.READ).size()
         self._vfs.rename(source, path)
         logger.warning("%d bytes from offset %d on are kept in %s", size, offset, path)
-        if suffix == names.GIVEN_UP_SUFFIX:
+        if suffix in (names.GIVEN_UP_SUFFIX, names.REPLACED_SUFFIX):
             return
         is_torn = suffix == names.TORN_SUFFIX
         self.files.append(CutFile(path, size, self._timestamp_ms, is_torn))

@@ -13,6 +13,7 @@ TOPIC-PARTITION.HEX-diverged/        a log with committed records that its leade
     00000000000000000042.txnsum      their checksum (not in Kafka, like the next two lines)
     *.damage, *.replay               where a start has to read (damage.py)
     *.torn, *.cut, *.given-up        bytes that left the log (cut_files.py)
+    *.replaced                       a file that had taken the place of an open segment
     *.deleted                        a removed file, until it is unlinked
     *.cleaned                        a file that compaction is writing
     *.swap                           a finished file of compaction that is about to replace others
@@ -42,6 +43,7 @@ DAMAGE_SUFFIXES = (DAMAGE_SUFFIX, REPLAY_SUFFIX)
 TORN_SUFFIX = ".torn"
 CUT_SUFFIX = ".cut"
 GIVEN_UP_SUFFIX = ".given-up"
+REPLACED_SUFFIX = ".replaced"
 DELETED_SUFFIX = ".deleted"
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"

@@ -4,18 +4,25 @@ A removed file stays readable until its descriptor is closed, and appends to it 
 check, the broker would acknowledge records that its next start cannot find. So it writes the open
 segments to their old places, and treats the log as damaged. If another replica leads, the log is
 copied again. Otherwise the next start opens it, from its oldest segment that was open on.
+
+That check covers the active segment. A scrub also finds other open segments whose file was removed
+or replaced, and writes them again while the log keeps serving.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import io
 import logging
 import os
 from collections.abc import Iterable
 
 from ottla.core.errors import DecodeError
 from storage import marks, names
+from storage.cut_files import Keeper, copy_bytes
 from storage.log import Log
+from storage.repair import rewrite
 from storage.segment import Segment
 from storage.vfs import OpenMode, Vfs, VfsFile, replace_file, write_all
 
@@ -38,6 +45,45 @@ def is_removed(vfs: Vfs, log: Log) -> bool:
 
 def find_removed(vfs: Vfs, logs: Iterable[Log]) -> list[Log]:
     return [log for log in logs if is_removed(vfs, log)]
+
+
+def is_detached(vfs: Vfs, segment: Segment) -> bool:
+    """Whether the segment's open file has lost its name. Blocks. Queued renames also cause that."""
+    if (file := segment.open_file) is None or not segment.size or not segment.is_created:
+        return False
+    if not vfs.exists(path := segment.file_path(names.LOG_SUFFIX)):
+        return segment.sealed
+    try:
+        return not os.path.samestat(os.fstat(file.fileno()), os.stat(path))
+    except (io.UnsupportedOperation, FileNotFoundError):  # in memory, or deleted just now
+        return False
+
+
+async def write_again(log: Log, segment: Segment) -> bool:
+    """Copy a detached file to its place, and return whether that was needed. Raises OSError."""
+    if log.is_rewritten or (source := segment.open_file) is None:
+        return False
+    vfs, changes, path = log.vfs, segment.changes, segment.file_path(names.LOG_SUFFIX)
+
+    def write(target: VfsFile) -> Segment:
+        if vfs.exists(path):  # it may be another segment's only file
+            other = vfs.open(path, OpenMode.READ)
+            keeper = Keeper(vfs, log.folder, log.clock.timestamp_ms(), ())
+            keeper.copy(other, 0, other.size(), segment.base_offset, names.REPLACED_SUFFIX)
+        copy_bytes(source, 0, segment.size, target)
+        target.fsync()
+        copy = segment.with_file(target, segment.damage)
+        copy.rebuild_indexes(log.config.index_interval_bytes)
+        return copy
+
+    log.is_rewritten = True
+    try:
+        await asyncio.to_thread(log.write_queued)
+        return await asyncio.to_thread(is_detached, vfs, segment) and await rewrite(
+            log, segment, write, lambda: segment.is_unchanged(changes), log.damage.refresh
+        )
+    finally:
+        log.is_rewritten = False
 
 
 class Rescue:

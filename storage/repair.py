@@ -11,7 +11,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from itertools import pairwise
 from typing import Literal
 
@@ -240,31 +242,14 @@ class _Repair:
         return True
 
     async def _rewrite(self, file: VfsFile, data: bytes) -> bool:
-        log, segment = self._log, self._segment
-        if not self._is_current:
-            return False
-        log.seal(segment)
-        await asyncio.to_thread(log.flush_sealed)
-        path = segment.file_path(names.LOG_SUFFIX) + names.CLEANED_SUFFIX
-        is_replaced = False
-        try:
-            copy = await asyncio.to_thread(self._write_copy, file, path, data)
-            if is_replaced := self._is_current:
-                log.replace_file(segment, copy, path)
-                self._finish()
-        finally:
-            if not is_replaced:
-                with contextlib.suppress(OSError):
-                    await asyncio.to_thread(log.vfs.unlink, path)
-        await asyncio.to_thread(log.flush_sealed)
-        return is_replaced
+        write = partial(self._write_copy, file, data)
+        return await rewrite(
+            self._log, self._segment, write, lambda: self._is_current, self._finish
+        )
 
-    def _write_copy(self, source: VfsFile, path: str, data: bytes) -> Segment:
+    def _write_copy(self, source: VfsFile, data: bytes, target: VfsFile) -> Segment:
         log, segment, damage = self._log, self._segment, self._damage
         others, end = segment.damage, damage.position + damage.size
-        if log.vfs.exists(path):
-            log.vfs.unlink(path)
-        target = log.vfs.open(path, OpenMode.CREATE_NEW)
         copy_bytes(source, 0, damage.position, target)
         known = [one for one in others if one.base_offset < damage.base_offset]
 
@@ -290,6 +275,39 @@ class _Repair:
         batches = copy.batches(CHUNK_BYTES, self._epochs)
         copy.take_indexes(copy.index_anew(batches, log.config.index_interval_bytes))
         return copy
+
+
+async def rewrite(
+    log: Log,
+    segment: Segment,
+    write: Callable[[VfsFile], Segment],
+    is_current: Callable[[], bool],
+    on_replaced: Callable[[], None] = lambda: None,
+) -> bool:
+    """Replace a segment's file with a new one, which `write` fills and syncs in a thread."""
+    if not is_current():
+        return False
+    log.seal(segment)
+    await asyncio.to_thread(log.flush_sealed)
+    path = segment.file_path(names.LOG_SUFFIX) + names.CLEANED_SUFFIX
+
+    def create() -> Segment:
+        if log.vfs.exists(path):
+            log.vfs.unlink(path)
+        return write(log.vfs.open(path, OpenMode.CREATE_NEW))
+
+    is_replaced = False
+    try:
+        copy = await asyncio.to_thread(create)
+        if is_replaced := is_current():
+            log.replace_file(segment, copy, path)
+            on_replaced()
+    finally:
+        if not is_replaced:
+            with contextlib.suppress(OSError):
+                await asyncio.to_thread(log.vfs.unlink, path)
+    await asyncio.to_thread(log.flush_sealed)
+    return is_replaced
 
 
 def _misfit(header: BatchHeader, what: str) -> ProtocolError:

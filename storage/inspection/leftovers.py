@@ -20,6 +20,7 @@ _OF_DAMAGE = {
     names.TORN_SUFFIX: (Severity.INFO, "an unfinished write that a start cut off; not used"),
     names.CUT_SUFFIX: (Severity.WARNING, "damaged bytes that a start cut off; not used"),
     names.GIVEN_UP_SUFFIX: (Severity.INFO, "damaged bytes that were given up; not used"),
+    names.REPLACED_SUFFIX: (Severity.INFO, "it had taken the place of an open segment; not used"),
 }
 
 Leftover = tuple[Severity, str, str]

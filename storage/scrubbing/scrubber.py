@@ -28,9 +28,11 @@ from storage.interpreter import computing
 from storage.log import Log
 from storage.manager import LogManager
 from storage.open_logs import PartitionKey
+from storage.removed_files import is_detached, write_again
 from storage.repair import damaged_bytes, repair
 from storage.scrubbing.limits import PIECE_BYTES_MIN, CpuLimit, next_piece_bytes, scheduled_rate
 from storage.scrubbing.state import DAY_MS, STATE_NAME, Pass, ScrubState, load_state
+from storage.segment import Segment
 from storage.vfs import VfsFile, read_file_uncached, read_uncached, replace_file
 
 logger = logging.getLogger(__name__)
@@ -362,10 +364,13 @@ class DirectoryScrub:
         if log is None or log.directory is not self.directory or log.damaged:
             return False  # deleted, copied to another directory, or to be replaced as a whole
         if walk.log_key != _text(key):
-            damaged = await self._in_thread(partial(self._check_small_files, log))
+            damaged, detached = await self._in_thread(partial(self._check_folder, log))
             if os.path.join(log.folder, STATE_FILE) in damaged and self._logs.get_log(*key) is log:
                 log.deletions.save()
             self._note_repaired(damaged)
+            for segment in detached:
+                if await write_again(log, segment):
+                    self._note_repaired([segment.file_path(names.LOG_SUFFIX)])
             walk.log_key, walk.end_offset = _text(key), log.written_end_offset
             walk.offset = log.segments[0].base_offset
         if walk.offset >= min(walk.end_offset, log.written_end_offset):
@@ -398,8 +403,11 @@ class DirectoryScrub:
         self._next_read_ms = began_ms + (1000 * sum(reads) / rate if size else EMPTY_PIECE_MS)
         return True
 
-    def _check_small_files(self, log: Log) -> list[str]:
-        """Return the paths of the damaged ones. The file with the topic id is repaired here."""
+    def _check_folder(self, log: Log) -> tuple[list[str], list[Segment]]:
+        """Return the paths of damaged small files, and the segments whose file has lost its name.
+
+        The file with the topic id is repaired here.
+        """
 
         def is_ours() -> bool:
             return not self._is_foreign() and self._logs.get_log(log.topic_id, log.partition) is log
@@ -413,7 +421,8 @@ class DirectoryScrub:
                 decode_state(read_file_uncached(self._logs.vfs, path))
         except DecodeError:
             damaged += [path] if is_ours() else []
-        return damaged
+        detached = [one for one in [*log.segments] if is_detached(self._logs.vfs, one)]
+        return damaged, detached if detached and is_ours() else []
 
     async def _check_own_files(self) -> None:
         if await self._in_thread(self._is_foreign):

@@ -62,6 +62,23 @@ def test_a_scrub_repairs_every_file_of_every_node():
         assert json.loads(done.stdout)["brokers"][0]["directories"][0]["damage_count"] == 0
 
 
+def test_a_scrub_writes_open_segments_again_that_were_removed_or_replaced():
+    with Cluster(1) as cluster:
+        fill_orders(cluster)
+        folder = replica_folder(cluster, 1, "orders")
+        first, second, active = sorted(folder.glob("*.log"))
+        written = read(cluster, "orders")
+        first.rename(second)
+        active.with_name("other").write_bytes(b"other")
+        active.with_name("other").rename(active)
+        assert "Repaired" in documented(cluster, "ottla scrub")
+        kept = {path.read_bytes() for path in folder.glob("*.replaced")}
+        assert kept == {first.read_bytes(), b"other"}
+        cluster.kill_all()
+        cluster.start_all()
+        assert read(cluster, "orders") == written
+
+
 def test_the_weekly_scrub_finds_a_lost_range_and_the_doctors_command_gives_it_up(tmp_path):
     audit = tmp_path / "audit.log"
     settings = {"audit.log.file": str(audit), "log.retention.ms": -1}
