@@ -40,6 +40,7 @@ from ottla.record.batch import (
     BatchHeader,
 )
 from storage.indexes import RELATIVE_OFFSET_MAX
+from storage.names import final_path
 from storage.pace import AT_ONCE, Pace
 from storage.scan import FAR_WINDOW, read_pages
 from storage.vfs import VfsFile
@@ -219,7 +220,7 @@ class Batches:
                     leader_epoch = None if leader_epoch is None else usual_epoch
                     item: BatchHeader | Damage = found
                 else:
-                    reason = f"the batch at byte {position} of {self.file.path} {found}"
+                    reason = f"the batch at byte {position} of {final_path(self.file.path)} {found}"
                     if not resolves:
                         raise Suspicion(reason, offset)
                     item = self._damage(position, offset, leader_epoch, reason)

@@ -16,6 +16,7 @@ from typing import Final
 from ottla.core.operating_system import read_ahead
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD
 from storage.errors import DamagedBatch
+from storage.names import final_path
 from storage.pace import TooLong, readers, wait
 from storage.scan import read_pages
 from storage.slices import FRESH_MS, LogSlice
@@ -83,7 +84,9 @@ class SliceCheck:
         if len(view) < self.piece_bytes:
             if found.origin is not None:
                 found.origin.report(found.base_offset, found.end_offset)
-            raise DamagedBatch(f"{found.file.path} is cut short at offset {self._offset}")
+            raise DamagedBatch(
+                f"{final_path(found.file.path)} is cut short at offset {self._offset}"
+            )
         # A piece ends with a header. If batches have equal sizes, nothing else is read twice.
         size = min(PIECE_BYTES, self._end - end)
         if len(rest := view[end - start :]) >= HEADER_SIZE:

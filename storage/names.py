@@ -78,6 +78,11 @@ def base_offset_of(file_name: str) -> int | None:
     return int(match[1]) if match else None
 
 
+def final_path(path: str) -> str:
+    """The present path of a segment's file that was opened as `*.cleaned`."""
+    return path.removesuffix(CLEANED_SUFFIX)
+
+
 def offsets_of(file_names: Iterable[str], suffix: str) -> list[int]:
     """Return the offsets in the names with this suffix, ascending."""
     stems = (name.removesuffix(suffix) for name in file_names if name.endswith(suffix))

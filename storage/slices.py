@@ -18,6 +18,7 @@ from ottla.record.batch import (
 )
 from storage.checked_batches import Epochs, epoch_span, fits_epochs
 from storage.errors import DamagedBatch
+from storage.names import final_path
 from storage.scan import NEAR_WINDOW, read_pages, walk_headers
 from storage.vfs import Buffer, VfsFile, read_into
 
@@ -140,7 +141,7 @@ class LogSlice:
     def _fail(self, what: str, offset: int) -> NoReturn:
         if self.origin is not None:
             self.origin.report(self.base_offset, self.end_offset)
-        raise DamagedBatch(f"{self._file.path}: the batch at offset {offset} {what}")
+        raise DamagedBatch(f"{final_path(self._file.path)}: the batch at offset {offset} {what}")
 
     @property
     def file(self) -> VfsFile:
