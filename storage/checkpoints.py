@@ -272,6 +272,14 @@ class Checkpoints:
                     self._committing = {}
                     self._index_again()
 
+    def try_commit(self) -> bool:
+        """Like `commit`, but return False if the disk refuses. Housekeeping reports that."""
+        try:
+            self.commit()
+        except OSError:
+            return False
+        return True
+
     def close(self) -> None:
         """Close the store. Changes that were not committed are lost."""
         self._store.close()

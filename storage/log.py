@@ -65,7 +65,7 @@ from storage.checkpoints import Checkpoints, LogKey
 from storage.compaction.deletions import Compacted, Deletions
 from storage.config import LogConfig, TimestampType
 from storage.damage import LogDamage
-from storage.directory import LogDirectory, StopState
+from storage.directory import LogDirectory
 from storage.durability import Durability
 from storage.errors import DISK_FULL, NO_DESCRIPTOR, DamagedBatch, IndexesNotSaved
 from storage.indexes import RELATIVE_OFFSET_MAX
@@ -181,11 +181,7 @@ class Log:
         # point has passed it.
         noted = self._durability.noted
         self._snapshots.drop_above(noted.recovery_point if noted else -1)
-        self.lost_its_start = (
-            directory.stop_state is StopState.CLEAN
-            and noted is not None
-            and noted.log_start_offset < self._segments.base_offsets[0]
-        )
+        self.lost_its_start = loaded.lost_its_start
         """Whether somebody removed its first segments while the broker was stopped."""
         self.lost_its_end = loaded.lost_its_end
         """Whether the start cut off bytes that no crash explains, and whose offsets are unknown."""
@@ -840,6 +836,7 @@ class Log:
         )
         self._names_changed()
         self.advance_log_start(max(self.log_start_offset, self._segments.base_offsets[0]))
+        self.note_checkpoint()
         self._submit()
         self.damage.refresh()
         return count
@@ -860,8 +857,17 @@ class Log:
         return self._segments.has_removed_files
 
     def unlink_removed(self, now_ms: int) -> None:
-        """Unlink removed files whose time has come. Blocks. OSError: the disk."""
-        self._segments.unlink_due(now_ms)
+        """Unlink removed files whose time has come. Blocks. OSError: the disk.
+
+        They stay until the checkpoints have the new log start. A start can therefore distinguish
+        deleted segments from missing ones. On a full disk, freeing space comes first.
+        """
+        count, noted = self._segments.count_due(now_ms), self._durability.noted
+        if count and (noted is None or noted.log_start_offset >= self._segments.base_offsets[0]):
+            is_committed = self._checkpoints.try_commit()
+            self._segments.unlink_removed(count)
+            if not is_committed:
+                self._checkpoints.try_commit()
 
     # Compaction
 

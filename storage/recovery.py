@@ -66,6 +66,7 @@ class LoadedLog:
     cut_files: list[CutFile]
     damage_files: list[str]
     scanned_bytes: int = 0
+    lost_its_start: bool = False
     lost_its_end: bool = False
     unreplayed: list[Unreplayed] = field(default_factory=list)
     replay_offset: int | None = None
@@ -219,6 +220,7 @@ class _Loader:
             self._keeper.files,
             damage_files,
             scanned_bytes=self._scanned_bytes,
+            lost_its_start=checkpoint is not None and checkpoint.log_start_offset < first,
             lost_its_end=self._lost_its_end,
             unreplayed=self._replayer.unreplayed,
             replay_offset=min(*provisional, self._recovery_point) if provisional else None,
@@ -237,6 +239,7 @@ class _Loader:
         except DecodeError as error:
             raise self._damaged(str(error), self._recovery_point) from error
         bases = [base for name in found if (base := names.base_offset_of(name)) is not None]
+        self._note_deleted_start(min(bases, default=0))
         kept = {names.segment_name(base) for base in bases}
         for name in found:
             stem, suffix = os.path.splitext(name)
@@ -244,6 +247,16 @@ class _Loader:
             if orphan or suffix in _LEFTOVERS:
                 self._vfs.unlink(os.path.join(self._folder, name))
         return sorted(bases)
+
+    def _note_deleted_start(self, first: int) -> None:
+        """Raise the stored log start to `first`, if the broker itself deleted what lies below."""
+        checkpoint = self._checkpoints.log(self._key)
+        if checkpoint is None or checkpoint.log_start_offset >= first or self._clean:
+            return
+        deleted = names.offsets_of(self._found, names.LOG_SUFFIX + names.DELETED_SUFFIX)
+        if deleted and deleted[0] < first:
+            self._checkpoints.note_log(self._key, replace(checkpoint, log_start_offset=first))
+            self._checkpoints.try_commit()
 
     # Segments
 

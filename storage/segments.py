@@ -7,7 +7,7 @@ a reader that has just found its segment can still open it. The caller sets the 
 (`unlink_ms`, in monotonic time).
 
 Only the event loop changes the segments. It changes the memory at once, and queues the changes of
-the files (write_queue.py). Two methods may run in worker threads: `all`, and `unlink_due`.
+the files (write_queue.py). Two methods may run in worker threads: `all`, and `unlink_removed`.
 
 Methods raise OSError if a read fails, and DecodeError if data is damaged. A step that fails in the
 middle of a change stops the log, and the next start completes or undoes the change (see
@@ -21,6 +21,7 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from functools import partial
+from itertools import takewhile
 
 from crc32c import crc32c
 
@@ -321,9 +322,12 @@ class Segments:
     def has_removed_files(self) -> bool:
         return bool(self._unlinked_later)
 
-    def unlink_due(self, now_ms: int) -> None:
-        """Unlink the removed files that are due."""
-        while self._unlinked_later and self._unlinked_later[0][0] <= now_ms:
+    def count_due(self, now_ms: int) -> int:
+        """How many removed files may be unlinked."""
+        return sum(1 for _ in takewhile(lambda one: one[0] <= now_ms, self._unlinked_later))
+
+    def unlink_removed(self, count: int) -> None:
+        for _ in range(count):
             _, path = self._unlinked_later.pop(0)
             if self._vfs.exists(path):
                 self._vfs.unlink(path)

@@ -96,6 +96,7 @@ class LogMachine(RuleBasedStateMachine):
         )
         self.manager.mark_running(1)  # first: it syncs the directory, and must not help the log
         self.log: Log = self.manager.open_log("t", 0, TOPIC_ID, CONFIG)
+        assert not self.log.lost_its_start
         self.failed = False
 
     def _restart(self, *, power_cut: bool, inside: Version | None = None) -> None:

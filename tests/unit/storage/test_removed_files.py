@@ -32,11 +32,26 @@ def test_the_log_stops_and_the_next_start_finds_all_records(noticed):
     assert [one.producer_id for one in again.segments[0].transactions.entries()] == [7]
 
 
-def test_a_log_notices_that_its_first_segments_were_removed_after_a_clean_stop():
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_a_log_notices_that_its_first_segments_were_removed(is_clean):
     disk = Disk()
     fill(disk.open(), 50)
     assert not disk.restart().lost_its_start
-    disk.manager.close()
+    if is_clean:
+        disk.manager.close()
     disk.vfs.unlink(disk.path(0))
-    disk.start()
-    assert disk.open().lost_its_start
+    assert disk.process_crash().lost_its_start
+
+
+@pytest.mark.parametrize("is_unlinked", [True, False])
+def test_segments_that_retention_deleted_just_before_a_kill_are_not_missed(is_unlinked):
+    disk = Disk()
+    fill(disk.open(), 50)
+    log = disk.restart()
+    log.advance_log_start(20)
+    assert log.delete_old_segments(0, 50)
+    if is_unlinked:
+        log.unlink_removed(disk.clock.now_ms())
+        assert not log.has_removed_files
+    for _ in range(2):
+        assert not disk.process_crash().lost_its_start

@@ -49,7 +49,7 @@ def test_appends_rolls_truncations_and_deletions_leave_the_disk_to_the_writer() 
     disk.vfs.heal()
     write(log)
     assert log.written_end_offset == 20
-    assert offsets(disk.process_crash()) == [*range(5, 20)]
+    assert offsets(disk.process_crash()) == [*range(6, 20)]
 
 
 def test_a_flush_writes_first() -> None:
