@@ -137,7 +137,7 @@ class FeatureAdmin:
 
         ProtocolError INVALID_UPDATE_VERSION, INVALID_REQUEST, REQUEST_TIMED_OUT.
         """
-        self._check_following({name: level for name, level, _ in paced(wanted)})
+        self._check_following(wanted)
         command = pb.Command(
             update_features=pb.UpdateFeatures(
                 updates=[
@@ -155,10 +155,16 @@ class FeatureAdmin:
             with contextlib.suppress(ProtocolError):
                 await self._cache.wait_offset(response.offset, OWN_METADATA_MS)
 
-    def _check_following(self, wanted: dict[str, int]) -> None:
-        """Reject a level of a following feature that does not fit metadata.version."""
+    def _check_following(self, updates: Sequence[tuple[str, int, bool]]) -> None:
+        """Reject a level of a following feature that does not fit metadata.version.
+
+        A higher level satisfies an upgrade: for release 4.2, Kafka's tool asks for share.version 1.
+        """
+        wanted = {name: level for name, level, _ in paced(updates)}
+        downgraded = {name for name, _, downgrade in paced(updates) if downgrade}
         for name, level in following_levels({**self._cache.state.features, **wanted}).items():
-            if wanted.get(name, level) != level:
+            lowest = level if name in downgraded else min(level, 1)
+            if not lowest <= wanted.get(name, level) <= level:
                 remedy = "" if level else ": run 'ottla upgrade finalize'"
                 raise ProtocolError(
                     ErrorCode.INVALID_UPDATE_VERSION,

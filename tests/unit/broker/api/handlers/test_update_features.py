@@ -79,7 +79,7 @@ def test_what_kafka_features_sends_along_with_a_release_holds_always(
 
 @pytest.mark.parametrize(
     ("finalized", "wanted", "is_accepted"),
-    [(25, 0, True), (25, 2, False), (26, 2, True), (26, 0, False), (26, 3, False)],
+    [(25, 0, True), (25, 2, False), (26, 2, True), (28, 1, True), (26, 0, False), (26, 3, False)],
 )
 def test_share_version_follows_metadata_version_and_reaches_no_controller(
     fake_broker: FakeBroker,
