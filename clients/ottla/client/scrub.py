@@ -61,7 +61,13 @@ def give_up(
         topic=topic, partition=partition, offset=offset, force=force, marker=marker
     )
     cluster.topics.pop(topic, None)  # its replicas may have moved
-    for one in cluster.topic(topic, wait_ms=1_000).partitions:
+    partitions = cluster.topic(topic, wait_ms=1_000).partitions
+    if not 0 <= partition < len(partitions):
+        raise ProtocolError(
+            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+            f"{topic} has no partition {partition}; its last one is {len(partitions) - 1}",
+        )
+    for one in partitions:
         if one.index == partition:
             for broker_id in sorted(one.replicas, key=lambda replica: replica != one.leader_id):
                 if broker_id in cluster.brokers:
