@@ -28,9 +28,9 @@ class Read:
 
 
 def make_topic(bootstrap: str, name: str, configs: Mapping[str, str]) -> None:
-    """A topic of one partition and one replica."""
+    """A topic of one partition and one replica. It keeps records with old timestamps."""
     admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
-    topic = NewTopic(name, 1, 1, config=dict(configs))
+    topic = NewTopic(name, 1, 1, config={"retention.ms": "-1", **configs})
     admin.create_topics([topic])[name].result(WAIT_SECONDS_MAX)
 
 
