@@ -24,7 +24,7 @@ from crc32c import crc32c
 from broker.archive import cluster_settings, planning
 from broker.archive.cuts import CALL_MS_MAX, CATCH_UP_MS_MAX, Call, Cut, Cutter
 from broker.archive.draft import Draft, Wanted
-from broker.archive.membership import join
+from broker.archive.membership import check_own, join
 from broker.archive.repairing import Repair, newest_readable
 from broker.archive.retiring import retirable
 from broker.archive.sweeping import Pruned, Sweeper
@@ -373,6 +373,7 @@ class Coordinator:
         generation = 0 if head is None else head.generation
         published = await latest_manifest(self._store, cluster_id)
         if published is not None and published[1].generation > generation:
+            check_own(self._store, self._cluster.state(), published[1])
             # The metadata was recovered from an older copy. Otherwise this commit fails.
             await self._cluster.commit(published[1].generation, published[0], follows=generation)
         elif head is None:

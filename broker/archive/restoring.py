@@ -26,7 +26,7 @@ from functools import partial
 from typing import Final
 
 from broker.archive import cluster_settings
-from broker.archive.membership import join, pin
+from broker.archive.membership import SharedClusterId, check_own, join, pin
 from broker.archive.point_choice import Source, choose, points_of, read_source, time_text
 from broker.archive.restore_plan import Notes, listed, plan_topic
 from broker.archive.seeding import Seeder, records_bytes
@@ -54,7 +54,7 @@ from ottla.core.identifiers import Uuid, random_uuid, topic_name_fault
 from ottla.core.problems import NAMES_MAX, Problem
 from ottla.core.topic_configs import topic_defaults
 from storage.archive import layout
-from storage.archive.manifests import cluster_ids, read_location
+from storage.archive.manifests import cluster_ids, latest_manifest, read_location
 from storage.archive.store import ArchiveError, MissingObject
 from storage.generated.archive_pb2 import Topic
 from storage.time_slicing import Work, paced
@@ -145,6 +145,7 @@ class Restorer:
         _check_request(request)
         async with self._lock:
             await self._controller.catch_up.wait(CATCH_UP_MS)
+            await self._check_own_id()
             source = await self._source_of(request)
             notes = Notes()
             state = self._metadata.state.copy()
@@ -178,6 +179,18 @@ class Restorer:
                 await admin.restore_topics(topics, next_producer_id)
                 logger.info("restoring %d topics from %s", len(topics), source.key)
             return await Work(partial(_plan_of, state, source, sources, topics, notes))
+
+    async def _check_own_id(self) -> None:
+        """With the topics of a cluster that has the same id, this one would pass for its owner."""
+        state = self._metadata.state
+        if state.archive_head is None and (
+            latest := await latest_manifest(self._store, state.cluster_id)
+        ):
+            await self._controller.catch_up.wait(CATCH_UP_MS)  # it may be this cluster's first
+            try:
+                check_own(self._store, self._metadata.state, latest[1])
+            except SharedClusterId as error:
+                raise ProtocolError(ErrorCode.INVALID_REQUEST, f"{error}: {error.remedy}") from None
 
     async def _source_of(self, request: RestoreRequest) -> Source:
         """The latest point may be another one by now, so a restore that has begun keeps its own."""

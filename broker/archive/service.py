@@ -197,8 +197,7 @@ class Archive:
             yield Problem(
                 ProblemKind.ARCHIVE_FOREIGN,
                 f"{error}, so nothing is backed up and retention deletes nothing",
-                "in a drill that is intended; otherwise give each cluster its own "
-                "ottla.archive.url, or restore an empty one from the archive with 'ottla restore'",
+                error.remedy,
             )
         elif isinstance(error, DamagedObject) or missing:
             lacks = f"the archive lacks {named('object', missing)}, or they are damaged"
