@@ -287,14 +287,17 @@ def _may_repeat(log: Log, wanted: pb.Range) -> bool:
     """Whether the log can replace the archive's extents from `from_offset` on.
 
     A part of a compacted log cannot: it may lack the tombstone for a record in an earlier extent.
+    Even the active segment may lack one, if its batches were copied from another log.
     """
     if wanted.is_whole:
         return True
     for damage in log.damage.ranges:
         if damage.base_offset < wanted.archived_offset and damage.end_offset > wanted.from_offset:
             return False
-    if log.config.compacts or log.clean_offset > wanted.from_offset:
-        return wanted.from_offset >= max(log.active_segment.base_offset, log.log_start_offset)
+    if log.config.compacts or max(log.compacted) > wanted.from_offset:
+        own_offset = max((start for _, start in log.epochs.entries[-1:]), default=0)
+        if wanted.from_offset < max(log.active_segment.base_offset, own_offset, *log.compacted):
+            return False
     return wanted.from_offset >= log.log_start_offset
 
 
