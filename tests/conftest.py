@@ -56,3 +56,12 @@ def ottla_cluster():
 
     with Cluster(3) as cluster:
         yield cluster
+
+
+@pytest.fixture(scope="module")
+def mirror_pair():
+    """A source and a target of one node each, without a link."""
+    from tests.support.mirror.pair import two_clusters
+
+    with two_clusters() as pair:
+        yield pair
