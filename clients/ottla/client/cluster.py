@@ -6,7 +6,7 @@ one per broker, so that no request waits behind a long poll.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from types import TracebackType
 from typing import Self, TypeVar
 
@@ -125,7 +125,7 @@ class Cluster(ClientContext):
         for attempt in range(len(candidates)):
             address = candidates[(self._rotation + attempt) % len(candidates)]
             try:
-                self._control = Connection.open(address, self.options)
+                self._control = self._connect(address)
             except ConnectionLostError as error:
                 reasons[str(error)] = None
                 continue
@@ -133,7 +133,12 @@ class Cluster(ClientContext):
             self._rotation += attempt + 1
             self._was_connected = True
             return self._control
-        addresses = ", ".join(str(address) for address in candidates)
+        raise self._no_cluster(", ".join(map(str, candidates)), reasons)
+
+    def _connect(self, address: Address) -> Connection:
+        return Connection.open(address, self.options)
+
+    def _no_cluster(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
         remedy = "start one with 'ottla up', or name another with --bootstrap"
         network = self.options.network
         if isinstance(network, SocketNetwork) and network.uses_tls:
@@ -144,7 +149,7 @@ class Cluster(ClientContext):
                 )
         elif CLOSED in reasons:
             remedy += "; if the port uses TLS, add --tls-ca"
-        raise NoClusterError(f"no cluster answers at {addresses} ({'; '.join(reasons)}): {remedy}")
+        return NoClusterError(f"no cluster answers at {addresses} ({'; '.join(reasons)}): {remedy}")
 
     def ask(self, key: ApiKey, message: Message, response_type: type[Response]) -> Response:
         """Send a request to any broker, without retries."""
@@ -167,7 +172,7 @@ class Cluster(ClientContext):
         """Open a new connection, which the caller has to close. The message of a
         ConnectionLostError is a whole sentence."""
         try:
-            return Connection.open(address, self.options)
+            return self._connect(address)
         except ConnectionLostError as error:
             self.stale = True
             raise ConnectionLostError(

@@ -66,13 +66,13 @@ class Security:
         return self.tls
 
 
-def client_context(cafile: str | None = None) -> ssl.SSLContext:
+def client_context(cafile: str | None = None, *, cadata: str | None = None) -> ssl.SSLContext:
     """Return Python's default context, without the strict checks that 3.13 has added to it.
 
     They refuse authorities that lack some extensions. Kafka's clients accept those. They also
     accept an intermediate authority without its root.
     """
-    context = ssl.create_default_context(cafile=cafile)
+    context = ssl.create_default_context(cafile=cafile, cadata=cadata)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the default only from 3.13 on
     return context

@@ -1,0 +1,357 @@
+"""The one way to talk to the source of a link: `ottla.client` in a thread, limited to reading.
+
+The limit applies to the bytes of each request, so it holds for every function of the client.
+FindCoordinator does not count as reading, because it makes a cluster create an internal topic.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import ssl
+import tempfile
+import threading
+import weakref
+from collections.abc import Callable, Collection, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+from struct import Struct
+from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar, cast
+
+from ottla.client.cluster import Cluster, describe_topic
+from ottla.client.connection import Connection
+from ottla.client.errors import (
+    AuthenticationError,
+    ClientError,
+    NoClusterError,
+    UnsupportedApiError,
+    protocol_error,
+    sentence,
+)
+from ottla.client.leaders import TopicPartition
+from ottla.client.model import IsolationLevel, OffsetSpec, TopicDescription
+from ottla.client.network import CLOSED, SocketNetwork, SocketTransport
+from ottla.client.offsets import list_offsets
+from ottla.client.options import ClientOptions
+from ottla.client.security import Mechanism, Security, client_context
+from ottla.core.addresses import Address
+from ottla.core.checks import check
+from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
+from ottla.protocol.api import ApiKey, request_header_version
+from ottla.protocol.header import RequestHeader
+from ottla.protocol.message import Message
+from ottla.protocol.messages.incremental_alter_configs_request import IncrementalAlterConfigsRequest
+from ottla.protocol.messages.metadata_request import MetadataRequest
+from ottla.protocol.messages.metadata_response import MetadataResponse
+
+if TYPE_CHECKING:
+    from controller.mirror_state import MirrorLink, MirrorSecurity
+
+P = ParamSpec("P")
+T = TypeVar("T")
+Response = TypeVar("Response", bound=Message)
+
+RETRIES_MS_MAX: Final = 5_000
+_FETCH_VERSION_MIN: Final = 10
+"""That of Kafka 2.1, which has leader epochs (KIP-320) and zstd."""
+_KEY_AND_VERSION: Final = Struct(">4xhh")
+_READING: Final = frozenset(
+    {
+        *(ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE),
+        *(ApiKey.FETCH, ApiKey.OFFSET_FETCH, ApiKey.OFFSET_FOR_LEADER_EPOCH),
+        *(key for key in ApiKey if "DESCRIBE" in key.name or key.name.startswith("LIST_")),
+    }
+)
+
+
+class SourceError(ProtocolError):
+    """A call to the source failed. The message is a sentence for the user, without the secret."""
+
+    message: str
+
+
+def lacks_right(operation: str, resource: str) -> str:
+    return f"the link's user lacks the right {operation} on {resource} at the source; grant it"
+
+
+@dataclass(frozen=True, slots=True)
+class SourceTopics:
+    cluster_id: str
+    found: dict[str, TopicDescription] = field(default_factory=dict)
+    """Before Kafka 2.8, their ids are nil."""
+    errors: dict[str, ErrorCode] = field(default_factory=dict)
+
+
+class Source:
+    """One thread with its own connections. Calls run in order, and raise SourceError.
+
+    `timeout_ms` limits the retries of one function of the client. If the link has a cluster id,
+    every new connection must lead to that cluster.
+    """
+
+    def __init__(self, link: MirrorLink, timeout_ms: int = RETRIES_MS_MAX) -> None:
+        self._link = link
+        self._timeout_ms = timeout_ms
+        self._thread = ThreadPoolExecutor(1, "mirror-source")
+        self._sockets = _Sockets()
+        self._cluster: Cluster | None = None
+
+    def fits(self, link: MirrorLink) -> bool:
+        """Whether `link` still has this source's address and credentials."""
+        mine = self._link
+        return (mine.bootstrap, mine.security, mine.source_cluster_id) == (
+            link.bootstrap,
+            link.security,
+            link.source_cluster_id,
+        )
+
+    def close(self) -> None:
+        """Interrupt the running call, and end the thread without waiting for it."""
+        if not self._sockets.is_closed:
+            self._sockets.close()
+            self._thread.submit(self._disconnect)
+            self._thread.shutdown(wait=False)
+
+    async def call(
+        self, function: Callable[Concatenate[Cluster, P], T], *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """Run `function(cluster, ...)` in the thread."""
+        self._sockets.check_open()
+        return await asyncio.get_running_loop().run_in_executor(
+            self._thread, self._run, lambda cluster: function(cluster, *args, **kwargs)
+        )
+
+    async def request(
+        self,
+        broker_id: int | None,
+        key: ApiKey,
+        message: Message,
+        response_type: type[Response],
+        timeout_ms: int | None = None,
+    ) -> Response:
+        """Send a request once. None means any broker."""
+
+        def send(cluster: Cluster) -> Response:
+            connection = cluster.control() if broker_id is None else cluster.connection(broker_id)
+            return connection.request(key, message, response_type, timeout_ms)
+
+        return await self.call(send)
+
+    async def topics(self, names: Iterable[str] | None = None) -> SourceTopics:
+        """None means all topics that the link's user may describe."""
+        return await self.call(read_topics, None if names is None else [*names])
+
+    async def offsets(
+        self,
+        partitions: Collection[TopicPartition],
+        spec: OffsetSpec = OffsetSpec.LATEST,
+        isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
+    ) -> dict[TopicPartition, int]:
+        """The starts or the ends of all `partitions`."""
+        wanted = dict.fromkeys(partitions, spec)
+
+        def read(cluster: Cluster) -> dict[TopicPartition, int]:
+            read_topics(cluster, {name for name, _ in wanted})
+            found = {}
+            for key, listed in list_offsets(cluster, wanted, isolation).items():
+                if listed.offset is None:
+                    raise protocol_error(ErrorCode.OFFSET_NOT_AVAILABLE, f"topic '{key[0]}'")
+                found[key] = listed.offset
+            return found
+
+        return await self.call(read)
+
+    def _run(self, function: Callable[[Cluster], T]) -> T:
+        try:
+            if self._cluster is None:
+                self._cluster = _SourceCluster(self._link, self._options())
+            return function(self._cluster)
+        except SourceError:
+            raise
+        except ProtocolError as error:
+            raise SourceError(error.code, f"at the source, {sentence(error)}") from error
+        except (ClientError, ConfigError, DecodeError) as error:
+            raise SourceError(_code_of(error), f"the source cannot be read: {error}") from error
+
+    def _options(self) -> ClientOptions:
+        security = self._link.security
+        return ClientOptions(
+            client_id=f"ottla-mirror-{self._link.name}",
+            timeout_ms=self._timeout_ms,
+            network=_ReadingNetwork(_tls_context(security), self._sockets),
+            security=Security(
+                user=security.user or None,
+                password=security.password or None,
+                token=security.token or None,
+                mechanism=cast(Mechanism, security.mechanism) if security.mechanism else None,
+            ),
+        )
+
+    def _disconnect(self) -> None:
+        if self._cluster is not None:
+            self._cluster.close()
+
+
+def read_topics(cluster: Cluster, names: Collection[str] | None) -> SourceTopics:
+    """Also updates the leaders that `cluster` knows."""
+    response = cluster.retry("listing the topics", lambda: cluster.metadata(names))
+    topics = SourceTopics(response.cluster_id or "")
+    if names is None:
+        cluster.topics.clear()
+    for topic in response.topics:
+        name = topic.name or ""
+        if topic.error_code:
+            topics.errors[name] = protocol_error(topic.error_code, name).code
+            cluster.topics.pop(name, None)
+        else:
+            topics.found[name] = cluster.topics[name] = describe_topic(topic)
+    return topics
+
+
+def _code_of(error: Exception) -> ErrorCode:
+    match error:
+        case AuthenticationError() | ConfigError():
+            return ErrorCode.INVALID_CONFIG
+        case UnsupportedApiError():
+            return ErrorCode.UNSUPPORTED_VERSION
+    return ErrorCode.NETWORK_EXCEPTION
+
+
+def _tls_context(security: MirrorSecurity) -> ssl.SSLContext | None:
+    if not security.is_tls:
+        return None
+    try:
+        context = client_context(cadata=security.ca_pem.encode("ascii", "ignore").decode() or None)
+    except ssl.SSLError:
+        raise ConfigError("the link's authority is not a certificate in PEM") from None
+    if security.certificate_pem:
+        try:
+            with tempfile.TemporaryDirectory() as folder:  # only its owner can open it
+                path = Path(folder, "client.pem")  # Python's ssl loads a key only from a file
+                path.write_text(f"{security.certificate_pem}\n{security.key_pem}", "utf-8")
+                context.load_cert_chain(path, password=lambda: b"")
+        except OSError as error:
+            raise ConfigError(
+                f"the link's client certificate cannot be loaded ({error.strerror}); it needs its "
+                "own key, in PEM and not encrypted"
+            ) from None
+    return context
+
+
+class _SourceCluster(Cluster):
+    """An address may pass to another cluster, whose topics have the same names."""
+
+    def __init__(self, link: MirrorLink, options: ClientOptions) -> None:
+        super().__init__(",".join(link.bootstrap), options)
+        self._cluster_id = link.source_cluster_id
+        self._is_tls = link.security.is_tls
+
+    def connection(self, node_id: int) -> Connection:
+        known = self._connections.get(node_id)
+        if known is None or known.closed:  # the broker may have another address after a restart
+            self.metadata([])
+        return super().connection(node_id)
+
+    def _connect(self, address: Address) -> Connection:
+        connection = super()._connect(address)
+        try:
+            if connection.version_of(ApiKey.FETCH) < _FETCH_VERSION_MIN:
+                raise UnsupportedApiError(f"the broker at {address} is older than Kafka 2.1")
+            request = MetadataRequest([], allow_auto_topic_creation=False)
+            found = connection.request(ApiKey.METADATA, request, MetadataResponse).cluster_id
+            if self._cluster_id and found != self._cluster_id:
+                self.brokers, self._rotation = {}, self._rotation + 1
+                raise SourceError(
+                    ErrorCode.INCONSISTENT_CLUSTER_ID,
+                    f"the broker at {address} belongs to cluster {found}, but the link follows "
+                    f"cluster {self._cluster_id}; correct the address with 'ottla mirror update'",
+                )
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def _no_cluster(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
+        text = "; ".join(reasons)
+        remedy = "check that it runs, and that this cluster's brokers can reach it"
+        if "not trusted" in text:
+            remedy = "name its authority with --from-tls-ca"
+        elif CLOSED in text or "TLS" in text:
+            remedy = (
+                "check whether the port uses TLS, and whether it needs a client certificate"
+                if self._is_tls
+                else "if the port uses TLS, add --from-tls-ca"
+            )
+        return NoClusterError(f"it is unreachable at {addresses} ({text}); {remedy}")
+
+
+class _Sockets:
+    """The sockets of a thread, which another thread can interrupt."""
+
+    def __init__(self) -> None:
+        self.is_closed = False
+        self._lock = threading.Lock()
+        self._open: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+
+    def check_open(self) -> None:
+        if self.is_closed:
+            raise SourceError(ErrorCode.NETWORK_EXCEPTION, "the connection to the source is closed")
+
+    def add(self, connected: socket.socket) -> None:
+        with self._lock:
+            if self.is_closed:
+                connected.close()
+            self._open.add(connected)
+
+    def remove(self, connected: socket.socket) -> None:
+        with self._lock:  # or `close` could hit another socket that reuses the descriptor
+            connected.close()
+
+    def close(self) -> None:
+        with self._lock:
+            self.is_closed = True
+            for one in self._open:
+                with contextlib.suppress(OSError):
+                    # The method of a TLS socket would let the other thread send in plain text.
+                    socket.socket.shutdown(one, socket.SHUT_RDWR)
+
+
+class _ReadingNetwork(SocketNetwork):
+    def __init__(self, context: ssl.SSLContext | None, sockets: _Sockets) -> None:
+        super().__init__(context)
+        self._sockets = sockets
+
+    def connect(self, host: str, port: int, timeout_ms: int) -> SocketTransport:
+        self._sockets.check_open()
+        try:
+            return _ReadingTransport(super().connect(host, port, timeout_ms).socket, self._sockets)
+        except UnicodeError as error:
+            raise socket.gaierror from error
+
+
+class _ReadingTransport(SocketTransport):
+    def __init__(self, connected: socket.socket, sockets: _Sockets) -> None:
+        super().__init__(connected)
+        self._sockets = sockets
+        sockets.add(connected)
+
+    def send(self, frame: bytes | bytearray, timeout_ms: int) -> None:
+        check(_only_reads(frame), "a mirror only reads its source", api_key=frame[5])
+        super().send(frame, timeout_ms)
+
+    def close(self) -> None:
+        self._sockets.remove(self.socket)
+
+
+def _only_reads(frame: bytes | bytearray) -> bool:
+    key, version = _KEY_AND_VERSION.unpack_from(frame)
+    if key in _READING:
+        return True
+    _, body = RequestHeader.decode_from(frame, 4, request_header_version(key, version))
+    if key == ApiKey.METADATA:
+        return not MetadataRequest.decode(frame, version, body).allow_auto_topic_creation
+    if key == ApiKey.INCREMENTAL_ALTER_CONFIGS:  # it carries Ottla's own calls
+        return IncrementalAlterConfigsRequest.decode(frame, version, body).validate_only
+    return False
