@@ -29,7 +29,7 @@ _PANELS = {
     **dict.fromkeys(("schema", "apply", "export"), "Topics and records"),
     "run": "Applications",
     "deploy": "Cluster administration",
-    **dict.fromkeys(("backup", "restore"), "Backup"),
+    **dict.fromkeys(("backup", "restore", "mirror"), "Backup and mirroring"),
     **dict.fromkeys(("config", "quota", "user", "acl", "broker"), "Cluster administration"),
     **dict.fromkeys(("scrub", "clock", "healing"), "Cluster administration"),
     **dict.fromkeys(("reassign", "leader", "quorum", "upgrade", "certs"), "Cluster administration"),

@@ -19,6 +19,7 @@ _OF_BOTH: Final = frozenset({"status", "doctor", "console", "restore"})
 _OF_CONNECTION: Final = frozenset(
     {"topic", "group", "txn", "produce", "consume", "dlt", "backup", "config", "quota", "user"}
     | {"acl", "broker", "reassign", "leader", "quorum", "upgrade", "scrub", "clock", "healing"}
+    | {"mirror"}
 )
 _HINT: Final = re.compile(r"(?<=')ottla [a-z][^'\n]*(?=')")
 

@@ -81,6 +81,7 @@ if TYPE_CHECKING:
         features,
         group_admin,
         healing,
+        mirror,
         quorum,
         quotas,
         reassignments,
@@ -99,6 +100,7 @@ if TYPE_CHECKING:
     )
     from ottla.core.clock import ClusterTime
     from ottla.core.healing import HealingStatus
+    from ottla.core.mirror import Link, LinkPlan, LinkRequest, LinkStatus
     from ottla.core.scrub import DamagedRange, ScrubStatus
 else:
     acls = _LazyModule("acls")
@@ -107,6 +109,7 @@ else:
     features = _LazyModule("features")
     group_admin = _LazyModule("group_admin")
     healing = _LazyModule("healing")
+    mirror = _LazyModule("mirror")
     quorum = _LazyModule("quorum")
     quotas = _LazyModule("quotas")
     scrub = _LazyModule("scrub")
@@ -675,6 +678,49 @@ class Admin(ClientContext):
     def healing_status(self) -> HealingStatus:
         """The moves that the cluster makes by itself, and what delays or blocks them."""
         return healing.status(self._cluster)
+
+    def create_mirror(self, request: LinkRequest, *, validate_only: bool = False) -> LinkPlan:
+        """Start to copy another cluster into this one. A broker tries the connection first."""
+        return mirror.define(self._cluster, "create", request, validate_only)
+
+    def update_mirror(self, request: LinkRequest, *, validate_only: bool = False) -> LinkPlan:
+        """Change the fields of a link that are not None in `request`."""
+        return mirror.define(self._cluster, "update", request, validate_only)
+
+    def list_mirrors(self) -> list[Link]:
+        """The links that copy into this cluster, without their secrets."""
+        return mirror.links(self._cluster)
+
+    def mirror_status(self, name: str, topics: Sequence[str] = ()) -> LinkStatus:
+        """The state and the lag of a link's topics, and the clients that still use the source."""
+        return mirror.status(self._cluster, name, topics)
+
+    def verify_mirror(
+        self,
+        name: str,
+        topics: Sequence[str] = (),
+        *,
+        wait_seconds: float = 15.0,
+        on_progress: Callable[[int, int], None] | None = None,
+    ) -> mirror.Verification:
+        """Compare both sides of a link. Waits `wait_seconds` for what is not copied yet.
+
+        `on_progress` receives the numbers of compared offsets and of all offsets."""
+        return mirror.verify(self._cluster, name, topics, round(wait_seconds * 1000), on_progress)
+
+    def pause_mirror(self, name: str, *, validate_only: bool = False) -> Link:
+        """Stop copying. The topics still refuse writes."""
+        return mirror.change(self._cluster, "pause", name, (), validate_only)
+
+    def resume_mirror(
+        self, name: str, topics: Sequence[str] = (), *, validate_only: bool = False
+    ) -> Link:
+        """Continue a paused link, and retry the stopped topics among `topics`."""
+        return mirror.change(self._cluster, "resume", name, topics, validate_only)
+
+    def delete_mirror(self, name: str, *, validate_only: bool = False) -> Link:
+        """Delete a link. Its topics and their records stay."""
+        return mirror.change(self._cluster, "delete", name, (), validate_only)
 
     def scrub_status(
         self, topic: str | None = None, broker_id: int | None = None

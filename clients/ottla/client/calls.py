@@ -36,7 +36,8 @@ def call(
     UnsupportedApiError with the text `if_unknown`: the broker does not know the resource."""
     given, defaults = as_json(arguments), as_json(type(arguments)())
     # Without the defaults, the call is short enough for the audit log.
-    text = json.dumps({name: value for name, value in given.items() if value != defaults[name]})
+    chosen = {name: value for name, value in given.items() if value != defaults[name]}
+    text = json.dumps(chosen, default=as_json)
     change = AlterableConfig(setting, ConfigOperation.SET, text)
     request = IncrementalAlterConfigsRequest(
         [AlterConfigsResource(ResourceKind.BROKER, resource, [change])], validate_only

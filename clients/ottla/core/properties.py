@@ -1,0 +1,53 @@
+"""The formats of Kafka's settings files: Java's properties, and a JAAS entry as a value."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from ottla.core.errors import ConfigError
+
+_LINE: Final = re.compile(r"((?:\\.|[^\\=:\s])+)\s*[=:]?\s*(.*)")
+_NAME: Final = re.compile(r"[A-Za-z][\w.\-]*")
+_ESCAPES: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
+_OPTION: Final = r"""\s*+([\w.$-]++)\s*=\s*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[\w.$-]++)"""
+_ENTRY: Final = re.compile(rf"([\w.$]+)\s+[A-Za-z]++((?:{_OPTION})*)\s*;?")
+
+
+def parse_properties(text: str) -> dict[str, str]:
+    """The format of java.util.Properties.load. Values are trimmed, as Kafka trims them."""
+    found = {}
+    lines = (line.lstrip() for line in re.split(r"\r\n?|\n", text))
+    for line in lines:
+        if line.startswith(("#", "!")):  # a comment ends with its line, also after a backslash
+            continue
+        whole = line
+        while (len(whole) - len(whole.rstrip("\\"))) % 2:
+            whole = whole[:-1] + next(lines, "")
+        if (match := _LINE.fullmatch(whole)) and _NAME.fullmatch(name := _unescaped(match[1])):
+            found[name] = _unescaped(match[2]).strip()
+    return found
+
+
+def jaas_options(value: str) -> tuple[str, dict[str, str]]:
+    """The login module and the options of a `sasl.jaas.config`. ConfigError quotes none of it."""
+    entry = _ENTRY.fullmatch(value.strip())
+    if entry is None:
+        raise ConfigError(
+            "sasl.jaas.config is not one login module with its options; put each value in straight "
+            "quotes, and leave no blank after a backslash that continues the line"
+        )
+    return entry[1], {
+        name: _unescaped(text[1:-1]) if text[0] in "\"'" else text
+        for name, text in re.findall(_OPTION, entry[2])
+    }
+
+
+def _unescaped(text: str) -> str:
+    units = re.sub(
+        r"\\(?:u([0-9a-fA-F]{4})|(.))",
+        lambda found: chr(int(found[1], 16)) if found[1] else _ESCAPES.get(found[2], found[2]),
+        text,
+    )
+    # Java writes a character above U+FFFF as two escapes.
+    return units.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
