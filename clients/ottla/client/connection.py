@@ -126,6 +126,11 @@ class Connection:
             )
         return version
 
+    def serves(self, key: ApiKey, version: int) -> bool:
+        """Whether `send` may use this version, even if `version_of` chooses a lower one."""
+        lowest, highest = self._served.get(key, (0, -1))
+        return lowest <= version <= highest
+
     def request(
         self,
         key: ApiKey,
