@@ -43,6 +43,17 @@ def add_to_restored_topics(command: pb.RestoreTopics, proposer: Proposer) -> Non
     _add_undeletion_times(command.deletion, proposer)
 
 
+def add_to_mirrored_topics(command: pb.CreateMirroredTopics, proposer: Proposer) -> None:
+    add_to_new_topics(command.creation, proposer)
+    command.timestamp_ms = proposer.clock.timestamp_ms()
+    if command.replaced_topic_id and not command.aside_name:
+        add_to_deletions(command.deletion, proposer)
+
+
+def add_to_mirror_change(command: pb.ChangeMirror, proposer: Proposer) -> None:
+    command.timestamp_ms = proposer.clock.timestamp_ms()
+
+
 def add_to_deletions(command: pb.DeleteTopics, proposer: Proposer) -> None:
     """Raises TOPIC_DELETION_DISABLED, so that the command is never proposed."""
     settings = proposer.settings
@@ -60,7 +71,9 @@ def _add_undeletion_times(command: pb.DeleteTopics, proposer: Proposer) -> None:
     command.timestamp_ms = proposer.clock.timestamp_ms() if command.undelete_ms else 0
 
 
-def add_to_new_partitions(command: pb.CreatePartitions, proposer: Proposer) -> None:
+def add_to_new_partitions(
+    command: pb.CreatePartitions | pb.FollowTopics, proposer: Proposer
+) -> None:
     command.placement_seed = proposer.rng.getrandbits(63)
 
 

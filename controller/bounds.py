@@ -14,6 +14,7 @@ contain larger commands of the first release, which must be decided as before (r
 | one value of a setting | 32,767 characters | INVALID_CONFIG |
 | the name of a resource that has settings | 32,767 bytes | INVALID_REQUEST |
 | a delegation token: its principals | 4 KiB | POLICY_VIOLATION |
+| a mirror link, the state of a mirrored topic | 512 KiB | POLICY_VIOLATION |
 | a registration: addresses, rack, log directories | 1 MiB | INVALID_REGISTRATION |
 """
 

@@ -8,11 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import asdict, fields
-from typing import Final, assert_never
+from typing import Any, Final, assert_never
 
 from google.protobuf.message import DecodeError as ProtobufError
 
 from controller.generated import metadata_pb2 as pb
+from controller.mirror_state import (
+    MirroredTopic,
+    MirroredTopicRemoved,
+    MirrorLink,
+    MirrorLinkRemoved,
+    MirrorSecurity,
+    MirrorState,
+)
 from controller.staging import RECORDS_PER_STEP, Steps, by_step, each, finish
 from controller.state import (
     Account,
@@ -266,6 +274,34 @@ def missed_marker_from_message(message: pb.MissedMarker) -> MissedMarker:
     return MissedMarker(*(getattr(message, field.name) for field in fields(MissedMarker)))
 
 
+def _fields(kind: type[Any], source: object) -> dict[str, Any]:
+    """The values that `source` has for the fields of a dataclass."""
+    return {field.name: getattr(source, field.name) for field in fields(kind)}
+
+
+def mirror_link_message(link: MirrorLink) -> pb.MirrorLink:
+    return pb.MirrorLink(**asdict(link))
+
+
+def mirror_link_from_message(message: pb.MirrorLink) -> MirrorLink:
+    values = _fields(MirrorLink, message)
+    for name in ("bootstrap", "topics", "excluded_topics", "groups", "excluded_groups"):
+        values[name] = tuple(values[name])
+    security = MirrorSecurity(**_fields(MirrorSecurity, message.security))
+    values.update(security=security, notes=dict(message.notes))
+    return MirrorLink(**values)
+
+
+def mirrored_topic_message(topic: MirroredTopic) -> pb.MirroredTopic:
+    return pb.MirroredTopic(**_fields(MirroredTopic, topic))
+
+
+def mirrored_topic_from_message(message: pb.MirroredTopic) -> MirroredTopic:
+    values = _fields(MirroredTopic, message)
+    values.update(state=MirrorState(message.state), notes=dict(message.notes))
+    return MirroredTopic(**values)
+
+
 def record_message(record: Record) -> pb.Record:
     match record:
         case PartitionsChanged(topic_id, partitions):
@@ -348,6 +384,14 @@ def record_message(record: Record) -> pb.Record:
             return pb.Record(restore=pb.Restore(**asdict(record)))
         case RestoreReleased(topic_id):
             return pb.Record(release_restore=pb.RemoveTopicRecord(topic_id=topic_id))
+        case MirrorLink():
+            return pb.Record(mirror_link=mirror_link_message(record))
+        case MirrorLinkRemoved(name):
+            return pb.Record(remove_mirror_link=pb.DeleteMirrorLink(name=name))
+        case MirroredTopic():
+            return pb.Record(mirrored_topic=mirrored_topic_message(record))
+        case MirroredTopicRemoved(topic_id):
+            return pb.Record(remove_mirrored_topic=pb.RemoveTopicRecord(topic_id=topic_id))
         case ControllerInOffice():
             return pb.Record(
                 controller=pb.ControllerRecord(
@@ -435,6 +479,14 @@ def record_from_message(message: pb.Record) -> Record:
             return Restore(*(getattr(message.restore, field.name) for field in fields(Restore)))
         case "release_restore":
             return RestoreReleased(message.release_restore.topic_id)
+        case "mirror_link":
+            return mirror_link_from_message(message.mirror_link)
+        case "remove_mirror_link":
+            return MirrorLinkRemoved(message.remove_mirror_link.name)
+        case "mirrored_topic":
+            return mirrored_topic_from_message(message.mirrored_topic)
+        case "remove_mirrored_topic":
+            return MirroredTopicRemoved(message.remove_mirrored_topic.topic_id)
         case "controller":
             return ControllerInOffice(
                 message.controller.controller_id,

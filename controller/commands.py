@@ -22,6 +22,7 @@ from controller import (
     deletion_commands,
     election_commands,
     features,
+    mirror_commands,
     partition_commands,
     quota_commands,
     reassignment_commands,
@@ -34,6 +35,8 @@ from controller.additions import (
     add_to_account,
     add_to_deletions,
     add_to_features,
+    add_to_mirror_change,
+    add_to_mirrored_topics,
     add_to_new_partitions,
     add_to_new_topics,
     add_to_restored_topics,
@@ -154,6 +157,25 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
     ),
     "release_restores": CommandKind(
         BROKER, archive_commands.release_restores, at_most("topic_ids", "topics")
+    ),
+    # mirrors
+    "change_mirror": CommandKind(
+        BROKER,
+        mirror_commands.change_mirror,
+        mirror_commands.check_change,
+        add_to_mirror_change,
+        by_position=True,
+    ),
+    "delete_mirror_link": CommandKind(BROKER, mirror_commands.delete_link),
+    "create_mirrored_topics": CommandKind(
+        BROKER,
+        mirror_commands.create_mirrored_topics,
+        mirror_commands.check_creation,
+        add_to_mirrored_topics,
+        by_position=True,
+    ),
+    "follow_topics": CommandKind(
+        BROKER, mirror_commands.follow_topics, mirror_commands.check_followed, add_to_new_partitions
     ),
 }
 

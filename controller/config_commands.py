@@ -19,6 +19,7 @@ from controller.demotion import is_demoted, preferred_leader
 from controller.elections import ElectionRules, Electorate, elect
 from controller.expressions import ClientMatch
 from controller.generated import metadata_pb2 as pb
+from controller.mirror_state import is_followed
 from controller.rules import newer_settings_fault, rules_of
 from controller.state import (
     ALL_BROKERS,
@@ -88,6 +89,10 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
             raise ProtocolError(
                 resource.fault_code, f"{name} is set for one broker: use 'ottla broker {verb}'"
             )
+    if command.resource_type == TOPIC:
+        for name in sorted(before.keys() | after.keys()):
+            if before.get(name) != after.get(name) and is_followed(name):
+                state.check_writable(state.topic_ids[command.resource_name], name)
     if after == before or command.validate_only:
         return Decision(pb.Result())
     records: list[Record] = [ConfigsChanged(*key, after)]

@@ -25,6 +25,9 @@ from controller.codec import missed_marker_from_message
 from controller.decision import Decision
 from controller.elections import ElectionRules, Electorate, Unable, elect
 from controller.generated import metadata_pb2 as pb
+from controller.mirror_state import (
+    MirroredTopicRemoved,
+)
 from controller.rules import is_internal_topic, level_fault, rules_of
 from controller.state import (
     INTERNAL_TOPICS,
@@ -58,8 +61,10 @@ _TIMESTAMP_MAX: Final = 253_402_300_799_000
 """The end of the year 9999, which every client can show as a date."""
 
 
-def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
-    """Delete topics, and purge deleted ones.
+def delete_topics(
+    state: ClusterState, command: pb.DeleteTopics, *, is_rename: bool = False
+) -> Decision:
+    """Delete topics, and purge deleted ones. `is_rename`: the same decision undeletes them.
 
     Codes of a topic: UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID, POLICY_VIOLATION.
     """
@@ -74,7 +79,8 @@ def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
         try:
             topic = _existing_topic(state, wanted)
             response.name, response.topic_id = topic.name, topic.topic_id
-            check_unprotected(state, topic.name)
+            if not is_rename:
+                check_unprotected(state, topic.name)
         except ProtocolError as error:
             response.error_code = error.code
             response.message = error.message or ""
@@ -216,6 +222,9 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
         ConfigsChanged(TOPIC, name, deleted.undeletion.configs),
         *partition_records(topic_id, partitions),
     ]
+    if name != deleted.name and topic_id in state.mirrored_topics:
+        # A link finds the source by the name, and would append another topic's records.
+        records.append(MirroredTopicRemoved(topic_id))
     return Decision(_undeleted(command, partitions), [] if command.validate_only else records)
 
 

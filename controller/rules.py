@@ -14,7 +14,7 @@ what it could:
         slow disks, connection limits for single addresses, the archive: backups, restores and
         tiered topics, groups of users and cut-offs
     28  replicas that repair each other's batches, and that agree on what compaction removes,
-        healing, drained brokers, cut-offs of email addresses that ignore case
+        healing, drained brokers, cut-offs of email addresses that ignore case, mirrors
 
 A new cluster begins at the latest level. An existing one keeps its level until somebody finalizes a
 higher one with UpdateFeatures. The active controller proposes that only while every node supports

@@ -25,6 +25,13 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, TypeAlias, assert_never
 
+from controller.mirror_state import (
+    MirroredTopic,
+    MirroredTopicRemoved,
+    MirrorLink,
+    MirrorLinkRemoved,
+    MirrorState,
+)
 from ottla.core.acls import Acl
 from ottla.core.checks import check
 from ottla.core.identifiers import Uuid
@@ -535,6 +542,10 @@ Record: TypeAlias = (
     | ArchiveFloor
     | Restore
     | RestoreReleased
+    | MirrorLink
+    | MirrorLinkRemoved
+    | MirroredTopic
+    | MirroredTopicRemoved
 )
 
 
@@ -564,6 +575,8 @@ class ClusterState:
         "deleted_partitions",
         "deleted_topics",
         "features",
+        "mirror_links",
+        "mirrored_topics",
         "missed_markers",
         "next_producer_id",
         "quotas",
@@ -610,6 +623,9 @@ class ClusterState:
         """By topic id and partition. They stay until the topic is purged."""
         self.restores: dict[Uuid, Restore] = {}
         """By topic id. They stay until they are released, or the topic is purged."""
+        self.mirror_links: dict[str, MirrorLink] = {}
+        self.mirrored_topics: dict[Uuid, MirroredTopic] = {}
+        """By topic id. They stay until the link is deleted, or the topic is purged or renamed."""
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, ClusterState):
@@ -636,6 +652,21 @@ class ClusterState:
             topic = self.deleted_topics[topic_id]
             if topic.undeletion is not None:
                 yield topic, topic.undeletion
+
+    def topics_of_link(self, name: str) -> list[MirroredTopic]:
+        """With promoted topics, and without deleted ones."""
+        mirrored = self.mirrored_topics.values()
+        return [one for one in mirrored if one.link == name and one.topic_id in self.topics]
+
+    def is_mirrored(self, topic_id: Uuid) -> bool:
+        """Whether only a mirror link may change the topic."""
+        mirrored = self.mirrored_topics.get(topic_id)
+        return mirrored is not None and mirrored.state is not MirrorState.PROMOTED
+
+    def check_writable(self, topic_id: Uuid, what: str = "it") -> None:
+        """Raises POLICY_VIOLATION for a mirrored topic. `what` is the part that would change."""
+        if self.is_mirrored(topic_id) and topic_id in self.topics:
+            raise self.mirrored_topics[topic_id].refusal(self.topics[topic_id].name, what)
 
     def is_active(self, broker_id: int) -> bool:
         """Whether the broker is registered, and neither fenced nor shutting down."""
@@ -796,6 +827,14 @@ class ClusterState:
                 self.restores[record.topic_id] = record
             case RestoreReleased():
                 del self.restores[record.topic_id]
+            case MirrorLink():
+                self.mirror_links[record.name] = record
+            case MirrorLinkRemoved():
+                del self.mirror_links[record.name]
+            case MirroredTopic():
+                self.mirrored_topics[record.topic_id] = record
+            case MirroredTopicRemoved():
+                del self.mirrored_topics[record.topic_id]
             case ControllerInOffice():
                 self.controller_id = record.controller_id
                 self.controller_epoch = record.controller_epoch
@@ -825,6 +864,7 @@ class ClusterState:
         self.deleted_partitions.pop(topic_id, None)
         self.missed_markers.pop(topic_id, None)
         self.restores.pop(topic_id, None)
+        self.mirrored_topics.pop(topic_id, None)
         for key in [key for key in self.archive_floors if key[0] == topic_id]:
             del self.archive_floors[key]
 
@@ -893,3 +933,5 @@ class ClusterState:
         for (topic_id, index), offset in self.archive_floors.items():
             yield ArchiveFloor(topic_id, index, offset)
         yield from self.restores.values()
+        yield from self.mirror_links.values()
+        yield from self.mirrored_topics.values()

@@ -267,6 +267,16 @@ def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Deci
     return Decision(result, records)
 
 
+def added_partitions(
+    state: ClusterState, topic: TopicMetadata, count: int, seed: int, budget: int
+) -> Iterable[Record]:
+    """The records of `count` more partitions. POLICY_VIOLATION if that exceeds `budget`."""
+    _check_budget(count, budget)
+    before = len(topic.partitions)
+    layout = _grown(state, topic, pb.NewPartitions(count=before + count), seed)
+    return _records_of_new_partitions(state, topic.topic_id, before, layout)
+
+
 def _topic_to_grow(state: ClusterState, wanted: pb.NewPartitions) -> TopicMetadata:
     topic = state.topic_named(wanted.name)
     if topic is None:
@@ -284,6 +294,7 @@ def _topic_to_grow(state: ClusterState, wanted: pb.NewPartitions) -> TopicMetada
         raise ProtocolError(
             ErrorCode.INVALID_PARTITIONS, f"topic '{wanted.name}' {relation} {before} partitions"
         )
+    state.check_writable(topic.topic_id, "its partitions")
     return topic
 
 

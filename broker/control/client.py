@@ -130,20 +130,20 @@ class ControllerClient:
         self._locator = Locator(
             identity.cluster_id, settings, channels or open_channel(credentials), rng
         )
-        self._commands = Commands(identity.cluster_id, settings, clock, rng)
+        self.commands = Commands(identity.cluster_id, settings, clock, rng)
         self._admin = TopicAdmin(
-            identity.broker_id, self._commands, cache, settings.topic_defaults, rng
+            identity.broker_id, self.commands, cache, settings.topic_defaults, rng
         )
-        self.configs = ConfigAdmin(self._commands, cache, settings.topic_defaults)
-        self.quotas = QuotaAdmin(self._commands, cache)
-        self.acls = AclAdmin(self._commands, cache)
-        self.catch_up = CatchUp(self._commands, cache)
-        self.users = UserAdmin(self._commands, cache)
-        self.tokens = TokenAdmin(self._commands, cache, rng)
-        self.features = FeatureAdmin(self._commands, cache)
-        self.partitions = PartitionAdmin(self._commands, cache)
-        self.archive = ArchiveAdmin(self._commands, cache)
-        self.voters = VoterAdmin(self._commands, identity.cluster_id, clock)
+        self.configs = ConfigAdmin(self.commands, cache, settings.topic_defaults)
+        self.quotas = QuotaAdmin(self.commands, cache)
+        self.acls = AclAdmin(self.commands, cache)
+        self.catch_up = CatchUp(self.commands, cache)
+        self.users = UserAdmin(self.commands, cache)
+        self.tokens = TokenAdmin(self.commands, cache, rng)
+        self.features = FeatureAdmin(self.commands, cache)
+        self.partitions = PartitionAdmin(self.commands, cache)
+        self.archive = ArchiveAdmin(self.commands, cache)
+        self.voters = VoterAdmin(self.commands, identity.cluster_id, clock)
         self._isr = IsrBatches(cache, self._send_isr)
         self._log_ends = LogEndReports(
             identity.broker_id,
@@ -195,14 +195,14 @@ class ControllerClient:
                     group.create_task(self._announce_ready())
                     group.create_task(self._report_disks())
         finally:
-            self._commands.set_controller(None)
+            self.commands.set_controller(None)
             await self._locator.close()
 
     async def _connect(self, waits_for_id: bool) -> None:
         duplicate_since_ms: int | None = None
         while True:
             controller = await self._locator.find(self._cache.controller_epoch)
-            self._commands.set_controller(controller)
+            self.commands.set_controller(controller)
             try:
                 if self.broker_epoch is None:
                     await self._register()
@@ -210,7 +210,7 @@ class ControllerClient:
             except ProtocolError as error:
                 why = error
             finally:
-                self._commands.set_controller(None)
+                self.commands.set_controller(None)
             if why.code is ErrorCode.STALE_BROKER_EPOCH:
                 raise Superseded(why.message or str(why))
             if why.code is ErrorCode.INVALID_REGISTRATION:
@@ -256,7 +256,7 @@ class ControllerClient:
             )
         )
         controller_epoch, offset = self._cache.inherited_position
-        response = await self._commands.execute(
+        response = await self.commands.execute(
             command,
             REGISTER_MS,
             wait_for_brokers=False,
@@ -338,7 +338,7 @@ class ControllerClient:
     async def _send_isr(self, batch: pb.AlterPartitions) -> control_pb2.ExecuteResponse:
         batch.broker_id = self._identity.broker_id
         batch.broker_epoch = self._epoch()
-        response = await self._commands.execute(
+        response = await self.commands.execute(
             pb.Command(alter_partitions=batch),
             self._settings.alter_partitions_ms,
             wait_for_brokers=False,
@@ -348,7 +348,7 @@ class ControllerClient:
     async def _send_log_ends(self, report: pb.ReportLogEnds) -> None:
         report.broker_id = self._identity.broker_id
         report.broker_epoch = self._epoch()
-        await self._commands.execute(
+        await self.commands.execute(
             pb.Command(report_log_ends=report),
             self._settings.alter_partitions_ms,
             wait_for_brokers=False,
@@ -357,7 +357,7 @@ class ControllerClient:
     async def _send_replica_states(self, report: pb.ReportReplicas) -> control_pb2.ExecuteResponse:
         report.broker_id = self._identity.broker_id
         report.broker_epoch = self._epoch()
-        response = await self._commands.execute(
+        response = await self.commands.execute(
             pb.Command(report_replicas=report),
             self._settings.alter_partitions_ms,
             wait_for_brokers=False,
@@ -401,7 +401,7 @@ class ControllerClient:
                 broker_id=self._identity.broker_id, broker_epoch=self._epoch()
             )
         )
-        response = await self._commands.execute(command, PRODUCER_IDS_MS, wait_for_brokers=False)
+        response = await self.commands.execute(command, PRODUCER_IDS_MS, wait_for_brokers=False)
         return response.result.first_producer_id, response.result.producer_id_count
 
     async def note_missed_markers(self, markers: Sequence[MissedMarker]) -> None:
@@ -409,7 +409,7 @@ class ControllerClient:
         for part in in_parts(markers):
             noted = pb.NoteMissedMarkers(markers=map(missed_marker_message, part))
             command = pb.Command(note_missed_markers=noted)
-            await self._commands.execute(command, MISSED_MARKERS_MS, wait_for_brokers=True)
+            await self.commands.execute(command, MISSED_MARKERS_MS, wait_for_brokers=True)
 
     async def controlled_shutdown(self, timeout_ms: int) -> bool:
         """Move this broker's leaderships to other brokers; True once every live broker knows.
@@ -426,7 +426,7 @@ class ControllerClient:
         )
         try:
             async with asyncio.timeout(timeout_ms / 1000):
-                response = await self._commands.execute(command, timeout_ms, wait_for_brokers=True)
+                response = await self.commands.execute(command, timeout_ms, wait_for_brokers=True)
                 await self._cache.wait_offset(response.offset, timeout_ms)
         except (ProtocolError, TimeoutError) as error:
             logger.warning(

@@ -12,6 +12,12 @@ from functools import partial
 
 from broker.control.commands import Commands
 from controller.generated import metadata_pb2 as pb
+from controller.mirror_state import (
+    MirroredTopic,
+    MirroredTopicRemoved,
+    MirrorLink,
+    MirrorLinkRemoved,
+)
 from controller.staging import (
     OBJECTS_PER_STEP,
     RECORDS_PER_STEP,
@@ -78,7 +84,9 @@ class MetadataDelta:
     brokers: set[int] = field(default_factory=set)
     configs: set[tuple[str, str]] = field(default_factory=set)
     """(resource type, resource name) of changed settings, including those with a new default,
-    and topics whose restore is finished or released."""
+    and topics whose restore is finished or released, or whose state in a mirror changed."""
+    mirrors: bool = False
+    """Whether a mirror link or the state of a mirrored topic changed."""
     quotas: bool = False
     """Whether any quota changed."""
     acls: list[AclAdded | AclRemoved] = field(default_factory=list)
@@ -232,10 +240,11 @@ class MetadataCache:
 
 def _difference(before: ClusterState, after: ClusterState) -> Steps[MetadataDelta]:
     """The delta of a snapshot."""
-    delta = MetadataDelta(snapshot=True)
+    delta = MetadataDelta(snapshot=True, mirrors=True)
     delta.brokers.update(after.brokers, before.brokers)
     delta.configs.update(after.configs, before.configs)
-    for topic_id in (before.restores.keys() | after.restores.keys()) & after.topics.keys():
+    held = {*before.restores, *after.restores, *before.mirrored_topics, *after.mirrored_topics}
+    for topic_id in held & after.topics.keys():
         delta.configs.add((TOPIC, after.topics[topic_id].name))
     for deleted, _ in before.undeletable_topics():
         if deleted.topic_id not in after.deleted_partitions:
@@ -302,11 +311,13 @@ def _note(delta: MetadataDelta, record: Record, before: ClusterState) -> None:
                 delta.partitions.append(partition)
         case TopicCreated():
             delta.topics.add(record.topic_id)
+            delta.mirrors |= record.topic_id in before.mirrored_topics
             delta.undeleted |= record.undeleted_partition_count > 0
         case TopicRemoved(topic_id):
             name = before.topics[topic_id].name
             delta.topics.discard(topic_id)
             delta.deleted[topic_id] = name
+            delta.mirrors |= topic_id in before.mirrored_topics
             delta.configs.add((TOPIC, name))
         case DeletedTopic(topic_id, undeletion=None) | DeletedTopicForgotten(topic_id):
             if topic_id in before.deleted_partitions:
@@ -316,6 +327,12 @@ def _note(delta: MetadataDelta, record: Record, before: ClusterState) -> None:
         case ConfigsChanged():
             delta.configs.add((record.resource_type, record.resource_name))
         case Restore(topic_id) | RestoreReleased(topic_id):
+            if topic_id in before.topics:
+                delta.configs.add((TOPIC, before.topics[topic_id].name))
+        case MirrorLink() | MirrorLinkRemoved():
+            delta.mirrors = True
+        case MirroredTopic(topic_id) | MirroredTopicRemoved(topic_id):
+            delta.mirrors = True
             if topic_id in before.topics:
                 delta.configs.add((TOPIC, before.topics[topic_id].name))
         case QuotasChanged():

@@ -65,6 +65,11 @@ class LinksStub(object):
                 request_serializer=broker_dot_generated_dot_links__pb2.Call.SerializeToString,
                 response_deserializer=broker_dot_generated_dot_links__pb2.Reply.FromString,
                 _registered_method=True)
+        self.Mirror = channel.stream_stream(
+                '/ottla.links.v1.Links/Mirror',
+                request_serializer=broker_dot_generated_dot_links__pb2.Call.SerializeToString,
+                response_deserializer=broker_dot_generated_dot_links__pb2.Reply.FromString,
+                _registered_method=True)
 
 
 class LinksServicer(object):
@@ -114,6 +119,13 @@ class LinksServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Mirror(self, request_iterator, context):
+        """JSON (broker/mirror/calls.py), in clusters that follow another one. From level 28 on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LinksServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -144,6 +156,11 @@ def add_LinksServicer_to_server(servicer, server):
             ),
             'Repair': grpc.stream_stream_rpc_method_handler(
                     servicer.Repair,
+                    request_deserializer=broker_dot_generated_dot_links__pb2.Call.FromString,
+                    response_serializer=broker_dot_generated_dot_links__pb2.Reply.SerializeToString,
+            ),
+            'Mirror': grpc.stream_stream_rpc_method_handler(
+                    servicer.Mirror,
                     request_deserializer=broker_dot_generated_dot_links__pb2.Call.FromString,
                     response_serializer=broker_dot_generated_dot_links__pb2.Reply.SerializeToString,
             ),
@@ -309,6 +326,33 @@ class Links(object):
             request_iterator,
             target,
             '/ottla.links.v1.Links/Repair',
+            broker_dot_generated_dot_links__pb2.Call.SerializeToString,
+            broker_dot_generated_dot_links__pb2.Reply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Mirror(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/ottla.links.v1.Links/Mirror',
             broker_dot_generated_dot_links__pb2.Call.SerializeToString,
             broker_dot_generated_dot_links__pb2.Reply.FromString,
             options,

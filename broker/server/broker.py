@@ -14,6 +14,7 @@ from broker.api.audit.topic import AuditTopic, refuse_entries
 from broker.api.discovery.departures import Departures
 from broker.api.discovery.peer_check import DIAL_MS_MAX, KnownAddresses, PeerCheck
 from broker.api.fetching.sessions import FetchSessionCache
+from broker.api.handlers.lazy_mirror import LazyMirror
 from broker.api.handlers.services import BrokerServices
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.connection_rates import ConnectionRates
@@ -66,6 +67,7 @@ from storage.vfs import OsVfs
 
 if TYPE_CHECKING:
     from broker.archive.service import Archive
+    from broker.mirror.service import MirrorService
 
 
 class Broker:
@@ -187,6 +189,7 @@ class Broker:
         )
         self.archive = self._open_archive(settings, cache, clock, tls)
         self.repair = self._open_repair(settings, cache, clock, tls)
+        self.mirror = self._open_mirror(settings, cache, clock, tls)
         secret_key = settings.delegation_tokens.secret_key
         fetch_sessions = FetchSessionCache(
             random.SystemRandom(), sessions_max=settings.fetching.sessions_max
@@ -225,6 +228,7 @@ class Broker:
             fetch_sessions=fetch_sessions,
             authorizer=_authorizer(settings.access, cache, fetch_sessions),
             archive=self.archive,
+            mirror=self.mirror,
         )
         if self.archive is not None:
             reservations = self.archive.restorer.reservations
@@ -369,12 +373,53 @@ class Broker:
         self.link_services += (LinkService("Repair", node_id, cluster_id, repair.serve),)
         return repair
 
+    def _open_mirror(
+        self,
+        settings: NodeSettings,
+        cache: MetadataCache,
+        clock: Clock,
+        tls: Renewed[NodeTls],
+    ) -> LazyMirror:
+        node_id, cluster_id = settings.node_id, settings.cluster_id
+        self._mirror_links = links = Links(
+            "Mirror", node_id, cluster_id, cache, lambda: tls.current().dialling
+        )
+
+        def create() -> MirrorService:
+            from broker.mirror.admin import MirrorAdmin
+            from broker.mirror.context import MirrorContext
+            from broker.mirror.service import MirrorService
+
+            context = MirrorContext(
+                node_id=node_id,
+                cluster_id=cluster_id,
+                clock=clock,
+                metadata=cache,
+                controller=self.client,
+                admin=MirrorAdmin(self.client.commands, cache),
+                transport=links,
+                replicas=self.replicas,
+                groups=self.groups,
+                transactions=self.transactions,
+                markers=self.services.markers,
+                share_groups=self.services.share_groups,
+                share_states=self.share_states,
+                remote_ends=self.remote_ends,
+                has_authorizer=settings.access.has_authorizer,
+            )
+            return MirrorService(context)
+
+        mirror = LazyMirror(cache, create)
+        self.link_services += (LinkService("Mirror", node_id, cluster_id, mirror.serve),)
+        return mirror
+
     def close_share_state(self) -> None:
         """Cancel the writes of share state and dead letters, and close all links."""
         for archive_part in self._archive_parts:
             archive_part.close()
         self._audit_links.close()
         self._repair_links.close()
+        self._mirror_links.close()
         for part in (self.share_states, self.dead_letters, self._state_links, self._letter_links):
             part.close()
 

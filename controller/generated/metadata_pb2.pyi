@@ -126,6 +126,10 @@ class Record(_message.Message):
     RESTORE_FIELD_NUMBER: _builtins.int
     RELEASE_RESTORE_FIELD_NUMBER: _builtins.int
     ACCOUNT_FIELD_NUMBER: _builtins.int
+    MIRROR_LINK_FIELD_NUMBER: _builtins.int
+    REMOVE_MIRROR_LINK_FIELD_NUMBER: _builtins.int
+    MIRRORED_TOPIC_FIELD_NUMBER: _builtins.int
+    REMOVE_MIRRORED_TOPIC_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def cluster(self) -> Global___ClusterRecord: ...
     @_builtins.property
@@ -180,6 +184,14 @@ class Record(_message.Message):
     def release_restore(self) -> Global___RemoveTopicRecord: ...
     @_builtins.property
     def account(self) -> Global___Account: ...
+    @_builtins.property
+    def mirror_link(self) -> Global___MirrorLink: ...
+    @_builtins.property
+    def remove_mirror_link(self) -> Global___DeleteMirrorLink: ...
+    @_builtins.property
+    def mirrored_topic(self) -> Global___MirroredTopic: ...
+    @_builtins.property
+    def remove_mirrored_topic(self) -> Global___RemoveTopicRecord: ...
     def __init__(
         self,
         *,
@@ -209,12 +221,16 @@ class Record(_message.Message):
         restore: Global___Restore | None = ...,
         release_restore: Global___RemoveTopicRecord | None = ...,
         account: Global___Account | None = ...,
+        mirror_link: Global___MirrorLink | None = ...,
+        remove_mirror_link: Global___DeleteMirrorLink | None = ...,
+        mirrored_topic: Global___MirroredTopic | None = ...,
+        remove_mirrored_topic: Global___RemoveTopicRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "acl", b"acl", "archive_floor", b"archive_floor", "archive_head", b"archive_head", "broker", b"broker", "cluster", b"cluster", "config", b"config", "controller", b"controller", "delegation_token", b"delegation_token", "deleted_partitions", b"deleted_partitions", "deleted_topic", b"deleted_topic", "feature", b"feature", "forget_deleted_topic", b"forget_deleted_topic", "kind", b"kind", "missed_marker", b"missed_marker", "partitions", b"partitions", "producer_ids", b"producer_ids", "quota", b"quota", "release_restore", b"release_restore", "remove_acl", b"remove_acl", "remove_broker", b"remove_broker", "remove_delegation_token", b"remove_delegation_token", "remove_scram_credential", b"remove_scram_credential", "remove_topic", b"remove_topic", "restore", b"restore", "scram_credential", b"scram_credential", "topic", b"topic"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "acl", b"acl", "archive_floor", b"archive_floor", "archive_head", b"archive_head", "broker", b"broker", "cluster", b"cluster", "config", b"config", "controller", b"controller", "delegation_token", b"delegation_token", "deleted_partitions", b"deleted_partitions", "deleted_topic", b"deleted_topic", "feature", b"feature", "forget_deleted_topic", b"forget_deleted_topic", "kind", b"kind", "mirror_link", b"mirror_link", "mirrored_topic", b"mirrored_topic", "missed_marker", b"missed_marker", "partitions", b"partitions", "producer_ids", b"producer_ids", "quota", b"quota", "release_restore", b"release_restore", "remove_acl", b"remove_acl", "remove_broker", b"remove_broker", "remove_delegation_token", b"remove_delegation_token", "remove_mirror_link", b"remove_mirror_link", "remove_mirrored_topic", b"remove_mirrored_topic", "remove_scram_credential", b"remove_scram_credential", "remove_topic", b"remove_topic", "restore", b"restore", "scram_credential", b"scram_credential", "topic", b"topic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "acl", b"acl", "archive_floor", b"archive_floor", "archive_head", b"archive_head", "broker", b"broker", "cluster", b"cluster", "config", b"config", "controller", b"controller", "delegation_token", b"delegation_token", "deleted_partitions", b"deleted_partitions", "deleted_topic", b"deleted_topic", "feature", b"feature", "forget_deleted_topic", b"forget_deleted_topic", "kind", b"kind", "missed_marker", b"missed_marker", "partitions", b"partitions", "producer_ids", b"producer_ids", "quota", b"quota", "release_restore", b"release_restore", "remove_acl", b"remove_acl", "remove_broker", b"remove_broker", "remove_delegation_token", b"remove_delegation_token", "remove_scram_credential", b"remove_scram_credential", "remove_topic", b"remove_topic", "restore", b"restore", "scram_credential", b"scram_credential", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "acl", b"acl", "archive_floor", b"archive_floor", "archive_head", b"archive_head", "broker", b"broker", "cluster", b"cluster", "config", b"config", "controller", b"controller", "delegation_token", b"delegation_token", "deleted_partitions", b"deleted_partitions", "deleted_topic", b"deleted_topic", "feature", b"feature", "forget_deleted_topic", b"forget_deleted_topic", "kind", b"kind", "mirror_link", b"mirror_link", "mirrored_topic", b"mirrored_topic", "missed_marker", b"missed_marker", "partitions", b"partitions", "producer_ids", b"producer_ids", "quota", b"quota", "release_restore", b"release_restore", "remove_acl", b"remove_acl", "remove_broker", b"remove_broker", "remove_delegation_token", b"remove_delegation_token", "remove_mirror_link", b"remove_mirror_link", "remove_mirrored_topic", b"remove_mirrored_topic", "remove_scram_credential", b"remove_scram_credential", "remove_topic", b"remove_topic", "restore", b"restore", "scram_credential", b"scram_credential", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["cluster", "controller", "broker", "topic", "remove_topic", "partitions", "config", "producer_ids", "quota", "remove_broker", "feature", "scram_credential", "remove_scram_credential", "acl", "remove_acl", "delegation_token", "remove_delegation_token", "deleted_topic", "deleted_partitions", "forget_deleted_topic", "missed_marker", "archive_head", "archive_floor", "restore", "release_restore", "account"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["cluster", "controller", "broker", "topic", "remove_topic", "partitions", "config", "producer_ids", "quota", "remove_broker", "feature", "scram_credential", "remove_scram_credential", "acl", "remove_acl", "delegation_token", "remove_delegation_token", "deleted_topic", "deleted_partitions", "forget_deleted_topic", "missed_marker", "archive_head", "archive_floor", "restore", "release_restore", "account", "mirror_link", "remove_mirror_link", "mirrored_topic", "remove_mirrored_topic"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1251,6 +1267,214 @@ class Restore(_message.Message):
 Global___Restore: _TypeAlias = Restore  # noqa: Y015
 
 @_typing.final
+class MirrorLink(_message.Message):
+    """controller/mirror_state.py describes the fields of the next three messages. From level 28 on."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class NotesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAME_FIELD_NUMBER: _builtins.int
+    BOOTSTRAP_FIELD_NUMBER: _builtins.int
+    SOURCE_CLUSTER_ID_FIELD_NUMBER: _builtins.int
+    SECURITY_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    EXCLUDED_TOPICS_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    EXCLUDED_GROUPS_FIELD_NUMBER: _builtins.int
+    BYTES_PER_SECOND_FIELD_NUMBER: _builtins.int
+    REPLICATION_FACTOR_FIELD_NUMBER: _builtins.int
+    SYNCS_GROUPS_FIELD_NUMBER: _builtins.int
+    SYNCS_RIGHTS_FIELD_NUMBER: _builtins.int
+    SYNCS_SCHEMAS_FIELD_NUMBER: _builtins.int
+    IS_PAUSED_FIELD_NUMBER: _builtins.int
+    IS_PROMOTED_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    source_cluster_id: _builtins.str
+    bytes_per_second: _builtins.int
+    replication_factor: _builtins.int
+    syncs_groups: _builtins.bool
+    syncs_rights: _builtins.bool
+    syncs_schemas: _builtins.bool
+    is_paused: _builtins.bool
+    is_promoted: _builtins.bool
+    generation: _builtins.int
+    revision: _builtins.int
+    @_builtins.property
+    def bootstrap(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def security(self) -> Global___MirrorSecurity: ...
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def excluded_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def excluded_groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def notes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        bootstrap: _abc.Iterable[_builtins.str] | None = ...,
+        source_cluster_id: _builtins.str = ...,
+        security: Global___MirrorSecurity | None = ...,
+        topics: _abc.Iterable[_builtins.str] | None = ...,
+        excluded_topics: _abc.Iterable[_builtins.str] | None = ...,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+        excluded_groups: _abc.Iterable[_builtins.str] | None = ...,
+        bytes_per_second: _builtins.int = ...,
+        replication_factor: _builtins.int = ...,
+        syncs_groups: _builtins.bool = ...,
+        syncs_rights: _builtins.bool = ...,
+        syncs_schemas: _builtins.bool = ...,
+        is_paused: _builtins.bool = ...,
+        is_promoted: _builtins.bool = ...,
+        generation: _builtins.int = ...,
+        notes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        revision: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["security", b"security"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bootstrap", b"bootstrap", "bytes_per_second", b"bytes_per_second", "excluded_groups", b"excluded_groups", "excluded_topics", b"excluded_topics", "generation", b"generation", "groups", b"groups", "is_paused", b"is_paused", "is_promoted", b"is_promoted", "name", b"name", "notes", b"notes", "replication_factor", b"replication_factor", "revision", b"revision", "security", b"security", "source_cluster_id", b"source_cluster_id", "syncs_groups", b"syncs_groups", "syncs_rights", b"syncs_rights", "syncs_schemas", b"syncs_schemas", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MirrorLink: _TypeAlias = MirrorLink  # noqa: Y015
+
+@_typing.final
+class MirrorSecurity(_message.Message):
+    """Contains secrets: never log a command or a record."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IS_TLS_FIELD_NUMBER: _builtins.int
+    CA_PEM_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
+    KEY_PEM_FIELD_NUMBER: _builtins.int
+    MECHANISM_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    PASSWORD_FIELD_NUMBER: _builtins.int
+    TOKEN_FIELD_NUMBER: _builtins.int
+    CHECKS_HOSTNAME_FIELD_NUMBER: _builtins.int
+    is_tls: _builtins.bool
+    ca_pem: _builtins.str
+    certificate_pem: _builtins.str
+    key_pem: _builtins.str
+    mechanism: _builtins.str
+    user: _builtins.str
+    password: _builtins.str
+    token: _builtins.str
+    checks_hostname: _builtins.bool
+    def __init__(
+        self,
+        *,
+        is_tls: _builtins.bool = ...,
+        ca_pem: _builtins.str = ...,
+        certificate_pem: _builtins.str = ...,
+        key_pem: _builtins.str = ...,
+        mechanism: _builtins.str = ...,
+        user: _builtins.str = ...,
+        password: _builtins.str = ...,
+        token: _builtins.str = ...,
+        checks_hostname: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_pem", b"ca_pem", "certificate_pem", b"certificate_pem", "checks_hostname", b"checks_hostname", "is_tls", b"is_tls", "key_pem", b"key_pem", "mechanism", b"mechanism", "password", b"password", "token", b"token", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MirrorSecurity: _TypeAlias = MirrorSecurity  # noqa: Y015
+
+@_typing.final
+class MirroredTopic(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class NotesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    LINK_FIELD_NUMBER: _builtins.int
+    SOURCE_TOPIC_ID_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    SINCE_TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    IS_ADOPTED_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    link: _builtins.str
+    source_topic_id: _builtins.bytes
+    state: _builtins.str
+    reason: _builtins.str
+    revision: _builtins.int
+    since_timestamp_ms: _builtins.int
+    is_adopted: _builtins.bool
+    @_builtins.property
+    def notes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        link: _builtins.str = ...,
+        source_topic_id: _builtins.bytes = ...,
+        state: _builtins.str = ...,
+        reason: _builtins.str = ...,
+        notes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        revision: _builtins.int = ...,
+        since_timestamp_ms: _builtins.int = ...,
+        is_adopted: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_adopted", b"is_adopted", "link", b"link", "notes", b"notes", "reason", b"reason", "revision", b"revision", "since_timestamp_ms", b"since_timestamp_ms", "source_topic_id", b"source_topic_id", "state", b"state", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MirroredTopic: _TypeAlias = MirroredTopic  # noqa: Y015
+
+@_typing.final
 class Snapshot(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1320,6 +1544,10 @@ class Command(_message.Message):
     RELEASE_RESTORES_FIELD_NUMBER: _builtins.int
     ALTER_ACCOUNT_FIELD_NUMBER: _builtins.int
     HEAL_FIELD_NUMBER: _builtins.int
+    CHANGE_MIRROR_FIELD_NUMBER: _builtins.int
+    DELETE_MIRROR_LINK_FIELD_NUMBER: _builtins.int
+    CREATE_MIRRORED_TOPICS_FIELD_NUMBER: _builtins.int
+    FOLLOW_TOPICS_FIELD_NUMBER: _builtins.int
     controller_epoch: _builtins.int
     """Of the controller that proposes; another one that is active refuses the command."""
     @_builtins.property
@@ -1394,6 +1622,14 @@ class Command(_message.Message):
     def alter_account(self) -> Global___AlterAccount: ...
     @_builtins.property
     def heal(self) -> Global___Heal: ...
+    @_builtins.property
+    def change_mirror(self) -> Global___ChangeMirror: ...
+    @_builtins.property
+    def delete_mirror_link(self) -> Global___DeleteMirrorLink: ...
+    @_builtins.property
+    def create_mirrored_topics(self) -> Global___CreateMirroredTopics: ...
+    @_builtins.property
+    def follow_topics(self) -> Global___FollowTopics: ...
     def __init__(
         self,
         *,
@@ -1434,12 +1670,16 @@ class Command(_message.Message):
         release_restores: Global___RestoredTopics | None = ...,
         alter_account: Global___AlterAccount | None = ...,
         heal: Global___Heal | None = ...,
+        change_mirror: Global___ChangeMirror | None = ...,
+        delete_mirror_link: Global___DeleteMirrorLink | None = ...,
+        create_mirrored_topics: Global___CreateMirroredTopics | None = ...,
+        follow_topics: Global___FollowTopics | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "commit_manifest", b"commit_manifest", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "heal", b"heal", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "take_office", b"take_office", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "heal", b"heal", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "take_office", b"take_office", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "commit_manifest", b"commit_manifest", "controller_epoch", b"controller_epoch", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "heal", b"heal", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "take_office", b"take_office", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "controller_epoch", b"controller_epoch", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "heal", b"heal", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "take_office", b"take_office", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["take_office", "register_broker", "fence_broker", "unfence_broker", "shut_down_broker", "alter_partitions", "create_topics", "delete_topics", "create_partitions", "alter_configs", "allocate_producer_ids", "elect_preferred_leaders", "report_log_ends", "report_replicas", "alter_quotas", "reassign_partitions", "elect_leaders", "unregister_broker", "update_features", "alter_scram_credentials", "create_acls", "delete_acls", "create_delegation_token", "renew_delegation_token", "expire_delegation_token", "remove_expired_tokens", "undelete_topic", "purge_expired_topics", "note_missed_markers", "commit_manifest", "raise_archive_floors", "restore_topics", "finish_restores", "release_restores", "alter_account", "heal"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["take_office", "register_broker", "fence_broker", "unfence_broker", "shut_down_broker", "alter_partitions", "create_topics", "delete_topics", "create_partitions", "alter_configs", "allocate_producer_ids", "elect_preferred_leaders", "report_log_ends", "report_replicas", "alter_quotas", "reassign_partitions", "elect_leaders", "unregister_broker", "update_features", "alter_scram_credentials", "create_acls", "delete_acls", "create_delegation_token", "renew_delegation_token", "expire_delegation_token", "remove_expired_tokens", "undelete_topic", "purge_expired_topics", "note_missed_markers", "commit_manifest", "raise_archive_floors", "restore_topics", "finish_restores", "release_restores", "alter_account", "heal", "change_mirror", "delete_mirror_link", "create_mirrored_topics", "follow_topics"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -2049,6 +2289,229 @@ class RestoredTopics(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestoredTopics: _TypeAlias = RestoredTopics  # noqa: Y015
+
+@_typing.final
+class ChangeMirror(_message.Message):
+    """Compare-and-set on the revision of the link and of each topic, which is 0 for a new one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_MIN_FIELD_NUMBER: _builtins.int
+    TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    leader_epoch_min: _builtins.int
+    """For the partitions of topics that are promoted or adopted."""
+    timestamp_ms: _builtins.int
+    """The active controller adds its clock."""
+    @_builtins.property
+    def link(self) -> Global___MirrorLink:
+        """Absent if no link changes."""
+
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___MirroredTopic]: ...
+    def __init__(
+        self,
+        *,
+        link: Global___MirrorLink | None = ...,
+        topics: _abc.Iterable[Global___MirroredTopic] | None = ...,
+        leader_epoch_min: _builtins.int = ...,
+        timestamp_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["link", b"link"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch_min", b"leader_epoch_min", "link", b"link", "timestamp_ms", b"timestamp_ms", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeMirror: _TypeAlias = ChangeMirror  # noqa: Y015
+
+@_typing.final
+class DeleteMirrorLink(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteMirrorLink: _TypeAlias = DeleteMirrorLink  # noqa: Y015
+
+@_typing.final
+class CreateMirroredTopics(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LINK_FIELD_NUMBER: _builtins.int
+    CREATION_FIELD_NUMBER: _builtins.int
+    SOURCES_FIELD_NUMBER: _builtins.int
+    REPLACED_TOPIC_ID_FIELD_NUMBER: _builtins.int
+    ASIDE_NAME_FIELD_NUMBER: _builtins.int
+    TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    DELETION_FIELD_NUMBER: _builtins.int
+    link: _builtins.str
+    replaced_topic_id: _builtins.bytes
+    """The topic that has the name of the only new one. It gets `aside_name`, or is deleted."""
+    aside_name: _builtins.str
+    timestamp_ms: _builtins.int
+    """The active controller adds its clock, and the times of a deletion."""
+    @_builtins.property
+    def creation(self) -> Global___CreateTopics: ...
+    @_builtins.property
+    def sources(self) -> _containers.RepeatedCompositeFieldContainer[Global___MirrorSource]:
+        """One for each topic of `creation`, in its order."""
+
+    @_builtins.property
+    def deletion(self) -> Global___DeleteTopics: ...
+    def __init__(
+        self,
+        *,
+        link: _builtins.str = ...,
+        creation: Global___CreateTopics | None = ...,
+        sources: _abc.Iterable[Global___MirrorSource] | None = ...,
+        replaced_topic_id: _builtins.bytes = ...,
+        aside_name: _builtins.str = ...,
+        timestamp_ms: _builtins.int = ...,
+        deletion: Global___DeleteTopics | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["creation", b"creation", "deletion", b"deletion"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aside_name", b"aside_name", "creation", b"creation", "deletion", b"deletion", "link", b"link", "replaced_topic_id", b"replaced_topic_id", "sources", b"sources", "timestamp_ms", b"timestamp_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateMirroredTopics: _TypeAlias = CreateMirroredTopics  # noqa: Y015
+
+@_typing.final
+class MirrorSource(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class NotesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    leader_epoch: _builtins.int
+    """The first leader epoch of the new partitions."""
+    @_builtins.property
+    def notes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        leader_epoch: _builtins.int = ...,
+        notes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch", b"leader_epoch", "notes", b"notes", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MirrorSource: _TypeAlias = MirrorSource  # noqa: Y015
+
+@_typing.final
+class FollowTopics(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPICS_FIELD_NUMBER: _builtins.int
+    PLACEMENT_SEED_FIELD_NUMBER: _builtins.int
+    placement_seed: _builtins.int
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___FollowedTopic]: ...
+    def __init__(
+        self,
+        *,
+        topics: _abc.Iterable[Global___FollowedTopic] | None = ...,
+        placement_seed: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["placement_seed", b"placement_seed", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FollowTopics: _TypeAlias = FollowTopics  # noqa: Y015
+
+@_typing.final
+class FollowedTopic(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ConfigsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_COUNT_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    HAS_CONFIGS_FIELD_NUMBER: _builtins.int
+    CONFIGS_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.bytes
+    partition_count: _builtins.int
+    leader_epoch: _builtins.int
+    """The first leader epoch of added partitions."""
+    has_configs: _builtins.bool
+    """Whether `configs` replaces all settings that the link owns."""
+    @_builtins.property
+    def configs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.bytes = ...,
+        partition_count: _builtins.int = ...,
+        leader_epoch: _builtins.int = ...,
+        has_configs: _builtins.bool = ...,
+        configs: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "has_configs", b"has_configs", "leader_epoch", b"leader_epoch", "partition_count", b"partition_count", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FollowedTopic: _TypeAlias = FollowedTopic  # noqa: Y015
 
 @_typing.final
 class NewPartitions(_message.Message):

@@ -1,8 +1,8 @@
 """IncrementalAlterConfigs (key 44), versions 0–1: set or remove single settings, and change lists
 (KIP-339).
 
-Reserved names of brokers call the archive (archive.py) or the scrubber (scrub.py), or change a user
-(accounts.py).
+Reserved names of brokers call the archive (archive.py), the scrubber (scrub.py) or the mirrors
+(mirror.py), or change a user (accounts.py).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from broker.api.configs.resources import BROKER_TYPE, access_to_configs, check_a
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation
 from ottla.core.accounts import USERS
-from ottla.core.archive_names import ARCHIVE, CLOCK, HEALING, SCRUB
+from ottla.core.archive_names import ARCHIVE, CLOCK, HEALING, MIRROR, SCRUB
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -67,6 +67,13 @@ async def handle(
 
         only = request.resources[0]
         return await respond(only, healing_status(services, context.session, only.resource_name))
+    if len(request.resources) == 1 and _is_reserved(request.resources[0], MIRROR):
+        from broker.api.handlers.calls import respond
+        from broker.api.handlers.mirror import call_mirror
+
+        only = request.resources[0]
+        result = call_mirror(services, context.session, only, request.validate_only)
+        return await respond(only, result)
     outcomes = await alter(
         services.controller,
         GroupBounds(services.settings),

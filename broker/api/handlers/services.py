@@ -25,6 +25,7 @@ from storage.time_slicing import SharedTurns
 if TYPE_CHECKING:
     from broker.api.discovery.peer_check import PeerCheck
     from broker.api.fetching.settings import FetchSettings
+    from broker.api.handlers.lazy_mirror import LazyMirror
     from broker.api.quotas.client_quotas import ClientQuotas
     from broker.api.security.delegation_tokens import DelegationTokens
     from broker.api.telemetry.receiver import TelemetryReceiver
@@ -117,6 +118,7 @@ class BrokerServices:
     registry_address: Callable[[], dict[str, str]] = dict
     """Returns the entries of ottla/core/registry_address.py."""
     archive: Archive | None = None
+    mirror: LazyMirror | None = None
     repair: RepairService | None = None
     scrubber: Scrubber | None = None
     schemas: Callable[[], SchemaFollower] | None = None

@@ -175,6 +175,8 @@ class BrokerRole:
         if broker.archive is not None:
             self._parts.start(group, broker.archive.run())
             self._parts.readiness.add_problems(broker.archive.problems)
+        self._parts.start(group, broker.mirror.run())
+        self._parts.readiness.add_problems(broker.mirror.problems)
         self._start_scrubber(group, broker, logs)
         producer_limit = broker.services.producer_limit = ProducerLimit(
             lambda: broker.replicas.partitions, self._parts.settings.transactions, self._parts.clock

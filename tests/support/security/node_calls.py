@@ -107,6 +107,7 @@ def calls_as(
         Call(internal, "/ottla.links.v1.Links/Archiving", link, {}),
         Call(internal, "/ottla.links.v1.Links/Gateway", link, {}),
         Call(internal, "/ottla.links.v1.Links/Repair", link, {}),
+        Call(internal, "/ottla.links.v1.Links/Mirror", link, {}),
     ]
     if raft is None:
         return calls

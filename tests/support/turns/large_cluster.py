@@ -75,7 +75,7 @@ class LargeCluster:
         settings, clock = node_settings(), SystemClock()
         identity = cast(Any, SimpleNamespace(cluster_id=CLUSTER, broker_id=1, directories=()))
         client = ControllerClient(identity, cache, settings.control, clock)
-        cast(Any, client)._commands.execute = self._execute
+        cast(Any, client).commands.execute = self._execute
         cast(Any, client).voters._ask = self._ask_quorum
         self.audit = Audit(Journal("nowhere", cast(Any, None), clock, 1))
         absent = cast(Any, None)

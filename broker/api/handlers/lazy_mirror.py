@@ -1,0 +1,48 @@
+"""Imports and starts `broker.mirror` once the cluster has a link, or a call needs it."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from broker.control.metadata_cache import MetadataCache
+    from broker.mirror.service import MirrorService
+    from ottla.core.problems import Problem
+
+
+class LazyMirror:
+    def __init__(self, metadata: MetadataCache, create: Callable[[], MirrorService]) -> None:
+        self.service: MirrorService | None = None
+        self._metadata = metadata
+        self._create = create
+        self._is_needed = asyncio.Event()
+
+    async def load(self) -> MirrorService:
+        if self.service is None:
+            await asyncio.to_thread(importlib.import_module, "broker.mirror.service")
+            self.service = self.service or self._create()
+            self._is_needed.set()
+        return self.service
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        unsubscribe = self._metadata.subscribe(self._note_metadata)
+        self._note_metadata(None)
+        try:
+            await self._is_needed.wait()
+        finally:
+            unsubscribe()
+        await (await self.load()).run()
+
+    async def serve(self, request: bytes) -> bytes:
+        return await (await self.load()).context.respond(request)
+
+    def problems(self) -> Iterable[Problem]:
+        return () if self.service is None else self.service.problems()
+
+    def _note_metadata(self, _delta: object) -> None:
+        if self._metadata.state.mirror_links:
+            self._is_needed.set()

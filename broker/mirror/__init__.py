@@ -1,0 +1,1 @@
+"""Follows another cluster, and keeps its offsets (README.md)."""

@@ -1,0 +1,157 @@
+"""Changes what the metadata says about mirrors (controller/mirror_commands.py)."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from broker.control.admin import OWN_METADATA_MS
+from broker.control.commands import Commands
+from broker.control.metadata_cache import MetadataCache
+from controller.codec import mirror_link_message, mirrored_topic_message
+from controller.generated import metadata_pb2 as pb
+from controller.mirror_state import MirroredTopic, MirrorLink
+from controller.topic_commands import PARTITIONS_MAX
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid, random_uuid
+from storage.time_slicing import Work, paced
+
+TIMEOUT_MS: Final = 15_000
+PART_TOPICS_MAX: Final = 200
+"""For commands that contain the settings of each topic."""
+
+
+@dataclass(frozen=True, slots=True)
+class NewMirror:
+    name: str
+    source_topic_id: Uuid
+    partition_count: int
+    replication_factor: int = -1
+    """-1: the cluster's default."""
+    configs: Mapping[str, str] = field(default_factory=dict)
+    leader_epoch: int = 0
+    notes: Mapping[str, str] = field(default_factory=dict)
+    replaces: Uuid | None = None
+    """The stopped, promoted or ordinary topic that has this name."""
+    aside_name: str = ""
+    """The replaced topic stays under this name, without retention. If empty, it is deleted."""
+
+
+@dataclass(frozen=True, slots=True)
+class Followed:
+    topic_id: Uuid
+    partition_count: int = 0
+    configs: Mapping[str, str] | None = None
+    """All settings that the link owns. None: they stay."""
+    leader_epoch: int = 0
+    """Of added partitions."""
+
+
+class MirrorAdmin:
+    """When a call returns, all live brokers have the change, unless they are very slow.
+
+    All raise ProtocolError, with REQUEST_TIMED_OUT if the outcome is unknown.
+    """
+
+    def __init__(self, commands: Commands, cache: MetadataCache) -> None:
+        self._commands = commands
+        self._cache = cache
+        self._rng = random.SystemRandom()
+
+    async def put_link(self, link: MirrorLink) -> None:
+        """Create a link that has revision 0, or compare and set one."""
+        await self.change_topics((), link=link)
+
+    async def delete_link(self, name: str) -> None:
+        command = pb.Command(delete_mirror_link=pb.DeleteMirrorLink(name=name))
+        await self._execute(command, done_if=ErrorCode.RESOURCE_NOT_FOUND)
+
+    async def change_topics(
+        self,
+        topics: Sequence[MirroredTopic],
+        leader_epoch_min: int = 0,
+        *,
+        link: MirrorLink | None = None,
+    ) -> None:
+        """Compare and set all, or none: INVALID_UPDATE_VERSION. Revision 0 adopts a topic."""
+        message = pb.ChangeMirror(
+            link=None if link is None else mirror_link_message(link),
+            topics=await Work(lambda: [mirrored_topic_message(one) for one in paced(topics)]),
+            leader_epoch_min=leader_epoch_min,
+        )
+        await self._execute(pb.Command(change_mirror=message))
+
+    async def create_topics(
+        self, link_name: str, topics: Sequence[NewMirror]
+    ) -> dict[str, ProtocolError]:
+        """Return the errors of the refused topics, by name."""
+        errors: dict[str, ProtocolError] = {}
+        for part in _parts(topics):
+            message = pb.CreateMirroredTopics(
+                link=link_name,
+                replaced_topic_id=part[0].replaces or b"",
+                aside_name=part[0].aside_name,
+            )
+            for one in part:
+                message.creation.topics.add(
+                    name=one.name,
+                    topic_id=random_uuid(self._rng),
+                    partition_count=one.partition_count,
+                    replication_factor=one.replication_factor,
+                    configs=one.configs,
+                )
+                message.sources.add(
+                    topic_id=one.source_topic_id, leader_epoch=one.leader_epoch, notes=one.notes
+                )
+            result = await self._execute(pb.Command(create_mirrored_topics=message))
+            errors.update((topic.name, error) for topic, error in _refused(result))
+        return errors
+
+    async def follow(self, topics: Sequence[Followed]) -> dict[Uuid, ProtocolError]:
+        """Return the errors of the refused topics, by topic id."""
+        errors: dict[Uuid, ProtocolError] = {}
+        for start in range(0, len(topics), PART_TOPICS_MAX):
+            message = pb.FollowTopics()
+            for one in topics[start : start + PART_TOPICS_MAX]:
+                message.topics.add(
+                    topic_id=one.topic_id,
+                    partition_count=one.partition_count,
+                    leader_epoch=one.leader_epoch,
+                    has_configs=one.configs is not None,
+                    configs=one.configs,
+                )
+            result = await self._execute(pb.Command(follow_topics=message))
+            errors.update((topic.topic_id, error) for topic, error in _refused(result))
+        return errors
+
+    async def _execute(self, command: pb.Command, done_if: ErrorCode | None = None) -> pb.Result:
+        outcome = await self._commands.execute(
+            command, TIMEOUT_MS, wait_for_brokers=True, done_if=done_if
+        )
+        with contextlib.suppress(ProtocolError):
+            await self._cache.wait_offset(outcome.offset, OWN_METADATA_MS)
+        return outcome.result
+
+
+def _refused(result: pb.Result) -> Iterator[tuple[pb.TopicResult, ProtocolError]]:
+    for topic in result.topics:
+        if topic.error_code:
+            yield topic, ProtocolError(ErrorCode(topic.error_code), topic.message)
+
+
+def _parts(topics: Sequence[NewMirror]) -> Iterator[list[NewMirror]]:
+    """Each part is within the limits of one command."""
+    part: list[NewMirror] = []
+    partition_count = 0
+    for topic in topics:
+        partition_count += topic.partition_count
+        is_full = partition_count > PARTITIONS_MAX or len(part) == PART_TOPICS_MAX
+        if part and (is_full or topic.replaces or part[0].replaces):
+            yield part
+            part, partition_count = [], topic.partition_count
+        part.append(topic)
+    if part:
+        yield part

@@ -1,0 +1,50 @@
+"""The calls that a broker's mirror serves: those of administrators, and those of other brokers.
+
+A call between brokers is the JSON array ``[name, arguments]``, and its response is any JSON.
+Dataclasses travel as objects, and bytes as hexadecimal text.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Protocol, TypeAlias, TypeVar
+
+from ottla.core.backup import as_json
+from storage.time_slicing import Work, paced
+
+T = TypeVar("T")
+
+
+class Arguments(Protocol):
+    def __call__(self, kind: type[T], /) -> T:
+        """The call's arguments as this dataclass. INVALID_REQUEST."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class AdminCall:
+    """A call whose right on the cluster is checked. Its arguments may contain a secret."""
+
+    arguments: Arguments
+    is_trial: bool = False
+    """The call must change nothing, since the audit log leaves it out."""
+    principal: str = ""
+    may_see: Callable[[str], bool] = lambda topic: True
+    may_see_group: Callable[[str], bool] = lambda group: True
+    shown: Callable[[str], str] = str
+    """A sentence without the topics that the user may not see (`VisibleTopics.text`)."""
+
+
+AdminHandler: TypeAlias = Callable[[AdminCall], Awaitable[object]]
+BrokerHandler: TypeAlias = Callable[[Any], Awaitable[object]]
+
+
+async def encoded(value: object) -> bytes:
+    encoder = json.JSONEncoder(default=_as_json, separators=(",", ":"))
+    return await Work(lambda: "".join(paced(encoder.iterencode(value))).encode())
+
+
+def _as_json(value: object) -> object:
+    return value.hex() if isinstance(value, bytes) else as_json(value)

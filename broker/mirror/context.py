@@ -1,0 +1,124 @@
+"""What the parts of a broker's mirror share."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+from broker.mirror.calls import AdminHandler, BrokerHandler, encoded
+from controller.mirror_commands import link_named
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+
+if TYPE_CHECKING:
+    from broker.common.internal.links import Transport
+    from broker.control.client import ControllerClient
+    from broker.control.metadata_cache import MetadataCache
+    from broker.coordinators.groups.group_coordinator import GroupCoordinator
+    from broker.coordinators.transactions.marker_writer import MarkerWriter
+    from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
+    from broker.mirror.admin import MirrorAdmin
+    from broker.replication.manager import ReplicaManager
+    from broker.replication.remote_ends import RemoteEnds
+    from broker.shares.lazy import LazyShareGroups
+    from broker.shares.state.interfaces import ShareStates
+    from controller.mirror_state import MirrorLink
+    from controller.state import ClusterState
+    from ottla.core.clock import Clock
+
+CALL_MS_MAX: Final = 10_000
+
+
+def runner_id(state: ClusterState) -> int | None:
+    """The broker that runs the links. Two may do so for a moment, so each change compares first."""
+    return min((i for i, broker in state.brokers.items() if broker.active), default=None)
+
+
+@dataclass(slots=True, kw_only=True)
+class MirrorContext:
+    """The broker's components, and the tables in which each part enters the calls it serves."""
+
+    node_id: int
+    cluster_id: str
+    clock: Clock
+    metadata: MetadataCache
+    controller: ControllerClient
+    admin: MirrorAdmin
+    transport: Transport
+    """Reaches `respond` of other brokers."""
+    replicas: ReplicaManager
+    groups: GroupCoordinator
+    transactions: TransactionCoordinator
+    markers: MarkerWriter
+    share_groups: LazyShareGroups
+    share_states: ShareStates
+    remote_ends: RemoteEnds
+    has_authorizer: bool
+    actions: dict[str, AdminHandler] = field(default_factory=dict)
+    _handlers: dict[str, BrokerHandler] = field(default_factory=dict)
+
+    @property
+    def state(self) -> ClusterState:
+        return self.metadata.state
+
+    @property
+    def is_runner(self) -> bool:
+        return runner_id(self.state) == self.node_id
+
+    def link(self, name: str) -> MirrorLink:
+        """RESOURCE_NOT_FOUND."""
+        return link_named(self.state, name)
+
+    async def changed(self, timeout_ms: int) -> None:
+        """Return at the next change of the metadata, or after the timeout."""
+        event = asyncio.Event()
+        unsubscribe = self.metadata.subscribe(lambda _delta: event.set())
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(timeout_ms / 1000):
+                    await event.wait()
+        finally:
+            unsubscribe()
+
+    def serve(self, name: str, handler: BrokerHandler) -> None:
+        """Serve a call of brokers. `handler` receives parsed JSON, and limits its own time."""
+        self._handlers[name] = handler
+
+    async def call(
+        self, broker_id: int, name: str, arguments: object = None, timeout_ms: int = CALL_MS_MAX
+    ) -> Any:
+        """Call any broker, also this one, and return parsed JSON. Raises ProtocolError."""
+        request = await encoded((name, arguments))
+        try:
+            async with asyncio.timeout(timeout_ms / 1000):
+                if broker_id == self.node_id:
+                    return json.loads(await self.respond(request))
+                return json.loads(await self.transport.call(broker_id, request))
+        except TimeoutError:
+            raise ProtocolError(
+                ErrorCode.REQUEST_TIMED_OUT, f"broker {broker_id} did not respond in time"
+            ) from None
+
+    async def call_runner(
+        self, name: str, arguments: object = None, timeout_ms: int = CALL_MS_MAX
+    ) -> Any:
+        if (broker_id := runner_id(self.state)) is None:
+            raise ProtocolError(ErrorCode.NOT_CONTROLLER, "no broker runs the mirrors at present")
+        return await self.call(broker_id, name, arguments, timeout_ms)
+
+    async def respond(self, request: bytes) -> bytes:
+        try:
+            name, arguments = json.loads(request)
+            handler = self._handlers[name]
+        except (ValueError, TypeError, KeyError, RecursionError):
+            raise ProtocolError(
+                ErrorCode.INVALID_REQUEST, f"the mirror of broker {self.node_id} has no such call"
+            ) from None
+        try:
+            return await encoded(await handler(arguments))
+        except ProtocolError:
+            raise
+        except OttlaError as error:
+            raise ProtocolError(ErrorCode.INVALID_REQUEST, str(error)) from error

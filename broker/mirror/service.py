@@ -1,0 +1,70 @@
+"""Everything that a broker does for mirrors."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from functools import partial
+from typing import Final
+
+from broker.mirror.context import MirrorContext
+from ottla.core.problems import Problem
+
+logger = logging.getLogger(__name__)
+
+RESTART_MS: Final = 5_000
+
+
+class MirrorService:
+    """Creates the parts and runs their tasks. A task that fails begins again: another cluster's
+    response must not stop this broker."""
+
+    def __init__(self, context: MirrorContext) -> None:
+        self.context = context
+        self._broker_tasks: list[Callable[[], Awaitable[None]]] = []
+        self._link_tasks: list[Callable[[str], Awaitable[None]]] = []
+        """Each runs once for each link, with its name, while this broker is the runner."""
+        self._problems: list[Callable[[], Iterable[Problem]]] = []
+
+    def problems(self) -> Iterator[Problem]:
+        for problems in self._problems:
+            yield from problems()
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        running: dict[tuple[str, str], asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            group.create_task(_run_all(self._broker_tasks))
+            while True:
+                links = self.context.state.mirror_links if self.context.is_runner else {}
+                wanted = {(link.name, link.source_cluster_id) for link in links.values()}
+                if ended := [running.pop(key) for key in running.keys() - wanted]:
+                    for task in ended:
+                        task.cancel()
+                    await asyncio.wait(ended)
+                    continue
+                for key in wanted - running.keys():
+                    tasks = [partial(one, key[0]) for one in self._link_tasks]
+                    running[key] = group.create_task(_run_all(tasks))
+                await self.context.changed(60_000)
+
+
+async def _run_all(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:
+    async with asyncio.TaskGroup() as group:
+        for task in tasks:
+            group.create_task(_keep_running(task))
+
+
+async def _keep_running(task: Callable[[], Awaitable[None]]) -> None:
+    own = asyncio.current_task()
+    assert own is not None
+    while True:
+        try:
+            # In a task of its own, so that `cancelling` counts only what comes from outside.
+            await asyncio.ensure_future(task())
+        except Exception:
+            logger.exception("a task of the mirror failed, and begins again")
+        if own.cancelling():
+            return
+        await asyncio.sleep(RESTART_MS / 1000)

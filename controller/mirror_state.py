@@ -1,0 +1,142 @@
+"""The records of mirror links and mirrored topics (mirror_commands.py). From level 28 on."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from fnmatch import fnmatchcase
+from typing import Final
+
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid
+
+_LOCAL_PREFIXES: Final = (
+    "flush.",
+    "follower.",
+    "leader.",
+    "local.",
+    "min.insync.replicas",
+    "ottla.backup.",
+    "ottla.deletion.",
+    "remote.",
+    "unclean.",
+)
+
+
+def is_followed(setting: str) -> bool:
+    """Whether a link owns this topic setting. Each cluster chooses how it protects its replicas."""
+    return not setting.startswith(_LOCAL_PREFIXES)
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorSecurity:
+    """How brokers connect to a source. An empty text is absent. No field names a file."""
+
+    is_tls: bool = False
+    ca_pem: str = ""
+    certificate_pem: str = field(default="", repr=False)
+    """People keep a certificate and its key in one file."""
+    key_pem: str = field(default="", repr=False)
+    mechanism: str = ""
+    user: str = ""
+    password: str = field(default="", repr=False)
+    token: str = field(default="", repr=False)
+    checks_hostname: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorLink:
+    """A source that this cluster follows. Also its record."""
+
+    name: str
+    bootstrap: tuple[str, ...]
+    source_cluster_id: str
+    security: MirrorSecurity = field(default_factory=MirrorSecurity)
+    topics: tuple[str, ...] = ()
+    """Shell patterns, like the next three fields. Without any, all topics are included."""
+    excluded_topics: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
+    excluded_groups: tuple[str, ...] = ()
+    bytes_per_second: int = 0
+    """0: no limit."""
+    replication_factor: int = 0
+    """Of new topics. 0: not chosen."""
+    syncs_groups: bool = True
+    syncs_rights: bool = True
+    syncs_schemas: bool = True
+    is_paused: bool = False
+    is_promoted: bool = False
+    """The whole link is switched, and creates no more topics."""
+    generation: int = 0
+    """How often the direction between the two clusters was reversed."""
+    notes: Mapping[str, str] = field(default_factory=dict)
+    """What brokers must remember across a restart. The controller does not read it."""
+    revision: int = 0
+    """The index of its last change in the metadata log. 0 until it is stored."""
+
+    def selects_topic(self, name: str) -> bool:
+        return _selects(name, self.topics, self.excluded_topics)
+
+    def selects_group(self, name: str) -> bool:
+        return _selects(name, self.groups, self.excluded_groups)
+
+
+def _selects(name: str, included: Sequence[str], excluded: Sequence[str]) -> bool:
+    is_included = not included or any(fnmatchcase(name, one) for one in included)
+    return is_included and not any(fnmatchcase(name, one) for one in excluded)
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorLinkRemoved:
+    """Record: the link is deleted. No topic refers to it."""
+
+    name: str
+
+
+class MirrorState(StrEnum):
+    """The texts are stored. Clients write only to a promoted topic."""
+
+    MIRRORING = "mirroring"
+    STOPPED = "stopped"
+    PROMOTING = "promoting"
+    PROMOTED = "promoted"
+
+
+@dataclass(frozen=True, slots=True)
+class MirroredTopic:
+    """A topic that a link copies, or has copied. Also its record."""
+
+    topic_id: Uuid
+    link: str
+    source_topic_id: Uuid
+    """Empty if the source has no topic ids."""
+    state: MirrorState = MirrorState.MIRRORING
+    reason: str = ""
+    """Why it is stopped."""
+    notes: Mapping[str, str] = field(default_factory=dict)
+    revision: int = 0
+    """Both as in `MirrorLink`."""
+    since_timestamp_ms: int = 0
+    """When the link created or adopted the topic, by the controller's clock."""
+    is_adopted: bool = False
+    """Whether the topic existed before that."""
+
+    def refusal(self, name: str, what: str = "it") -> ProtocolError:
+        """The error for a client that changes the topic `name`. No client retries its code."""
+        remedy = f"change {what} at the source, or run 'ottla mirror promote {self.link}' first"
+        if self.state is MirrorState.PROMOTING:
+            remedy = "its promotion has not ended; start its clients here after that"
+        elif self.state is MirrorState.STOPPED:
+            remedy = f"it is stopped, and 'ottla mirror status {self.link}' shows what to do"
+        return ProtocolError(
+            ErrorCode.POLICY_VIOLATION,
+            f"topic '{name}' is a read-only copy of the mirror '{self.link}': {remedy}",
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class MirroredTopicRemoved:
+    """Record: the topic is an ordinary one."""
+
+    topic_id: Uuid
