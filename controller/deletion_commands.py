@@ -61,10 +61,8 @@ _TIMESTAMP_MAX: Final = 253_402_300_799_000
 """The end of the year 9999, which every client can show as a date."""
 
 
-def delete_topics(
-    state: ClusterState, command: pb.DeleteTopics, *, is_rename: bool = False
-) -> Decision:
-    """Delete topics, and purge deleted ones. `is_rename`: the same decision undeletes them.
+def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
+    """Delete topics, and purge deleted ones.
 
     Codes of a topic: UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID, POLICY_VIOLATION.
     """
@@ -79,8 +77,7 @@ def delete_topics(
         try:
             topic = _existing_topic(state, wanted)
             response.name, response.topic_id = topic.name, topic.topic_id
-            if not is_rename:
-                check_unprotected(state, topic.name)
+            check_unprotected(state, topic.name)
         except ProtocolError as error:
             response.error_code = error.code
             response.message = error.message or ""

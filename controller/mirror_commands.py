@@ -44,7 +44,7 @@ from controller.topic_commands import PARTITIONS_MAX, added_partitions, create_t
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, topic_name_fault
-from ottla.core.topic_configs import topic_change_fault
+from ottla.core.topic_configs import DELETION_PROTECTION, topic_change_fault
 
 LINKS_MAX: Final = 32
 RECORD_BYTES_MAX: Final = 512 << 10
@@ -237,7 +237,9 @@ def _removal(state: ClusterState, command: pb.CreateMirroredTopics) -> Iterator[
         timestamp_ms=command.timestamp_ms,
         undelete_ms=1 if command.aside_name else command.deletion.undelete_ms,
     )
-    deleted = delete_topics(state, deletion, is_rename=bool(command.aside_name))
+    if command.aside_name:  # a protected topic may get another name
+        yield ConfigsChanged(TOPIC, name, {**configs, DELETION_PROTECTION: "false"})
+    deleted = delete_topics(state, deletion)
     if code := deleted.result.topics[0].error_code:
         raise ProtocolError(ErrorCode(code), deleted.result.topics[0].message)
     yield from deleted.records

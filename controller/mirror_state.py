@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from typing import Final
@@ -35,14 +35,22 @@ class MirrorSecurity:
 
     is_tls: bool = False
     ca_pem: str = ""
-    certificate_pem: str = field(default="", repr=False)
-    """People keep a certificate and its key in one file."""
+    certificate_pem: str = ""
     key_pem: str = field(default="", repr=False)
     mechanism: str = ""
     user: str = ""
     password: str = field(default="", repr=False)
     token: str = field(default="", repr=False)
     checks_hostname: bool = True
+
+    def without_secrets(self) -> MirrorSecurity:
+        return replace(self, key_pem="", password="", token="")
+
+    @property
+    def lacks_secret(self) -> bool:
+        """True after a recovery from a broker's copy of the metadata, which has no secrets."""
+        lacks_key = self.certificate_pem and not self.key_pem
+        return bool(lacks_key or (self.mechanism and not (self.password or self.token)))
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Final
 
 from broker.mirror.context import MirrorContext
+from broker.mirror.links import Links
 from ottla.core.problems import Problem
 
 logger = logging.getLogger(__name__)
@@ -22,6 +23,7 @@ class MirrorService:
 
     def __init__(self, context: MirrorContext) -> None:
         self.context = context
+        self.links = Links(context)
         self._broker_tasks: list[Callable[[], Awaitable[None]]] = []
         self._link_tasks: list[Callable[[str], Awaitable[None]]] = []
         """Each runs once for each link, with its name, while this broker is the runner."""

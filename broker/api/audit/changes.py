@@ -17,7 +17,7 @@ from broker.api.audit.summary import summary, word
 from broker.api.configs.resources import BROKER_TYPE, KINDS
 from ottla.core.accounts import USERS
 from ottla.core.acls import ResourceType
-from ottla.core.archive_names import ARCHIVE, CLOCK, SCRUB
+from ottla.core.archive_names import ARCHIVE, CLOCK, MIRROR, SCRUB
 from ottla.protocol.api import ApiKey
 from storage.time_slicing import paced
 
@@ -174,6 +174,8 @@ def _config_type(part: Any) -> str:
         return "SCRUB"
     if part.resource_type == BROKER_TYPE and part.resource_name.startswith(CLOCK):
         return "CLOCK"
+    if part.resource_type == BROKER_TYPE and part.resource_name.startswith(MIRROR):
+        return "MIRROR"
     if _is_account(part):
         return "USER"
     return KINDS.get(part.resource_type, str(part.resource_type)).upper().replace("-", "_")

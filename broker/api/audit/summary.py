@@ -7,6 +7,7 @@ of Kafka include passwords.
 
 from __future__ import annotations
 
+import json
 import math
 from collections.abc import Container, Mapping
 from enum import IntEnum
@@ -15,7 +16,7 @@ from typing import Any, Final
 from broker.api.audit.entry import cut
 from ottla.core.accounts import CUT_OFF, JOIN, LEAVE
 from ottla.core.acls import AclPermission, Operation, PatternType, ResourceType
-from ottla.core.archive_names import ARGUMENTS, SCRUB_ARGUMENTS
+from ottla.core.archive_names import ARGUMENTS, MIRROR_ARGUMENTS, SCRUB_ARGUMENTS
 from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS
 from ottla.core.config_changes import ConfigOperation
@@ -57,6 +58,11 @@ _KNOWN: Final = frozenset(
     {*TOPIC_CONFIGS, *GROUP_CONFIGS, *CLIENT_METRICS_CONFIGS, *RUN_TIME_BROKER_CONFIGS}
     | {UNDELETE, ARGUMENTS, SCRUB_ARGUMENTS, JOIN, LEAVE, CUT_OFF}
 )
+_PUBLIC_OF_MIRRORS: Final = frozenset(
+    {"name", "topics", "excluded_topics", "groups", "excluded_groups"}
+    | {"bytes_per_second", "mechanism", "user"}
+)
+_CALL_CHARACTERS_MAX: Final = 32_767
 
 
 def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
@@ -71,8 +77,25 @@ def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
             continue
         shown[name] = word(_WORDS[name], value) if name in _WORDS else _shown(value)
     if isinstance(getattr(message, "value", None), str) and message.name not in _KNOWN:
-        shown["value"] = _HIDDEN
+        is_mirror = message.name == MIRROR_ARGUMENTS
+        shown["value"] = _mirror_arguments(message.value) if is_mirror else _HIDDEN
     return shown
+
+
+def _mirror_arguments(text: str) -> str:
+    try:
+        parsed = json.loads(text[:_CALL_CHARACTERS_MAX])
+        return cut(json.dumps(_public("", parsed))) if isinstance(parsed, dict) else _HIDDEN
+    except (ValueError, RecursionError):
+        return _HIDDEN
+
+
+def _public(name: str, value: object) -> object:
+    """A field's text is hidden unless it is known to be public. An address may have a password."""
+    if isinstance(value, dict):
+        return {key: _public(key, one) for key, one in value.items() if one not in (None, "")}
+    is_public = name in _PUBLIC_OF_MIRRORS or (name == "bootstrap" and "@" not in str(value))
+    return value if is_public or isinstance(value, bool) else _HIDDEN
 
 
 def _shown(value: Any) -> Any:

@@ -81,6 +81,7 @@ def handle(
                 partition = services.replicas.partition(topic.name, requested.partition_index)
                 if partition.internal:
                     raise ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)
+                services.metadata.state.check_writable(partition.topic_id)
                 check_unprotected(services.metadata.state, topic.name)
                 wanted = _Requested(partition, check_deletion(partition, requested.offset), result)
                 if needs_floor(partition):

@@ -196,6 +196,8 @@ def admit(
             ErrorCode.INVALID_TOPIC_EXCEPTION,
             "this topic is internal; only the cluster's coordinators write to it",
         )
+    if (state := services.metadata.state).mirrored_topics:
+        state.check_writable(partition.topic_id)
     log, prepared, timestamp_ms = partition.log, None, services.clock.timestamp_ms()
     if log is not None and needs_preparing(batch, log.config, timestamp_ms) and partition.is_leader:
         if pace is None:

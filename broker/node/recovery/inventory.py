@@ -35,6 +35,8 @@ from storage.vfs import OpenMode, Vfs
 
 _PREFIX: Final = "ottla-inventory-1"
 _JSON_BYTES_MAX: Final = 1 << 30
+PRODUCER_ID_MAX: Final = 1 << 48
+"""Exclusive. No controller allocates such an id, but mirrors, restores and clients write them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +150,9 @@ def _highest(batches: Batches, position: int) -> tuple[int, int, int] | None:
     producer_id = -1
     for _, found in batches.walk(position, resolves=True):
         if isinstance(found, BatchHeader):
-            last, producer_id = found, max(producer_id, found.producer_id)
+            last = found
+            if found.producer_id < PRODUCER_ID_MAX:
+                producer_id = max(producer_id, found.producer_id)
         elif position and last is None:
             break  # the index may be wrong
     return None if last is None else (last.leader_epoch, producer_id, last.max_timestamp)

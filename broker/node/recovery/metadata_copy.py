@@ -4,6 +4,8 @@
     metadata.copy.previous   a copy with topics that its successor does not know (copy_writer.py)
     quorum.mark              a controller epoch in decimal, written by `ottla recover`
 
+A copy lacks the secrets of mirror links, because `ottla recover export` prints it.
+
 Earlier releases ignore these files. A copy is replaced as a whole. It is little-endian:
 
     0   8s   magic "OTTLAMC1"
@@ -19,7 +21,7 @@ from __future__ import annotations
 
 import os
 import struct
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from crc32c import crc32c
@@ -51,6 +53,10 @@ class MetadataCopy:
 
     @classmethod
     def of(cls, state: ClusterState, offset: int, timestamp_ms: int) -> MetadataCopy:
+        if links := state.mirror_links.values():
+            state = state.copy()
+            for link in links:
+                state.replay(replace(link, security=link.security.without_secrets()))
         return cls(state.controller_epoch, offset, timestamp_ms, encode_snapshot(state, offset))
 
     def state(self) -> ClusterState:

@@ -14,9 +14,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from broker.node.recovery.inventory import Inventory
+from broker.node.recovery.inventory import PRODUCER_ID_MAX, Inventory
 from broker.node.recovery.topics import Brokers, RecoveredTopic, recover_topics, without_leader
 from controller.broker_commands import PRODUCER_ID_BLOCK
+from controller.mirror_state import MirroredTopicRemoved
 from controller.quorum.replacement import StoredVoter
 from controller.rules import RULES_FEATURE
 from controller.state import (
@@ -42,8 +43,6 @@ TERM_STEP: Final = 1_000_000
 INDEX_STEP: Final = 1_000_000_000
 LEVEL_WITHOUT_METADATA: Final = 26
 """The last level of the releases whose brokers keep no copy. They can still run the cluster."""
-_PRODUCER_ID_MAX: Final = 1 << 62
-"""Exclusive. No controller allocates such an id, but a client can write it to a log."""
 _TIMESTAMP_MAX: Final = 253_402_300_799_000
 
 
@@ -124,6 +123,7 @@ def plan_recovery(
     for record in (
         *_registrations(states[0], inventories, brokers, index),
         *_topics(states[0], topics, timestamp_ms),
+        *_mirrors(states[0], topics),
         _producer_ids(states, inventories, index),
         *(one for one in choices.users if (one.user, one.mechanism) not in state.scram_credentials),
     ):
@@ -254,6 +254,16 @@ def _topics(
             yield DeletedPartitions(deleted.topic_id, tuple(map(without_leader, partitions)))
 
 
+def _mirrors(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> Iterator[Record]:
+    """Links are paused, since their topics may have been promoted after this metadata. A link must
+    not find a source for a topic that has received another name."""
+    yield from (replace(link, is_paused=True) for link in newest.mirror_links.values())
+    for topic in topics:
+        known = newest.topics.get(topic.topic_id) or newest.deleted_topics.get(topic.topic_id)
+        if topic.topic_id in newest.mirrored_topics and known and known.name != topic.name:
+            yield MirroredTopicRemoved(topic.topic_id)
+
+
 def _producer_ids(
     states: Sequence[ClusterState], inventories: Sequence[Inventory], index: int
 ) -> ProducerIdsAllocated:
@@ -261,6 +271,6 @@ def _producer_ids(
     highest = max(
         index * PRODUCER_ID_BLOCK,
         *(state.next_producer_id for state in states),
-        *(one for one in in_logs if one < _PRODUCER_ID_MAX),
+        *(one for one in in_logs if one < PRODUCER_ID_MAX),
     )
     return ProducerIdsAllocated(highest + INDEX_STEP * PRODUCER_ID_BLOCK)

@@ -81,6 +81,13 @@ def risks(plan: Plan) -> Iterator[str]:
             "The settings of adopted topics are unknown. Set their retention afterwards, and "
             "cleanup.policy=compact for those that were compacted: 'ottla config set --topic'."
         )
+    for name, link in plan.state.mirror_links.items():
+        secret = " Its password or key is lost: 'ottla mirror update' sets it."
+        yield (
+            f"The mirror {name} is paused.{secret if link.security.lacks_secret else ''} Resume "
+            f"it. If it was promoted after that metadata, run 'ottla mirror failover {name}' "
+            "instead."
+        )
     for broker_id in sorted(plan.brokers.unread):
         yield (
             f"Logs of broker {broker_id} were not read, so topics and replicas that only it knows "

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
-from dataclasses import astuple
+from dataclasses import astuple, replace
 
 from broker.control.commands import in_parts
 from broker.node.testing.controlled import ControlledNode
@@ -22,6 +22,7 @@ from broker.node.testing.settling import (
 from broker.server.broker import Broker
 from controller.codec import scram_credential_from_message, scram_credential_message
 from controller.generated import metadata_pb2 as pb
+from controller.mirror_state import MirrorState
 from controller.state import TOPIC
 from ottla.core.acls import AclFilter
 from ottla.core.config_changes import ConfigChange, ConfigOperation
@@ -45,6 +46,7 @@ async def clear_metadata(
     """Run in one node. Returns when all brokers have applied the changes."""
     broker = broker_of(node).broker
     async with bounded("clear the metadata"):
+        await _delete_mirrors(broker)
         await _all(
             _delete_topics(broker, {*keep_topics, node.parts.settings.audit.topic or ""}),
             _restore_settings(broker),
@@ -76,6 +78,21 @@ async def _delete_topics(broker: Broker, kept: set[str]) -> None:
     if names:
         results += await client.delete_topics(names, WAIT_MS_MAX)
     _check((one.code, one.message) for one in results)
+
+
+async def _delete_mirrors(broker: Broker) -> None:
+    """Their topics become ordinary ones."""
+    while links := broker.services.metadata.state.mirror_links:
+        link = replace(next(iter(links.values())), is_promoted=True)
+        context = (await broker.mirror.load()).context
+        topics = context.state.topics_of_link(link.name)
+        try:
+            promoted = [replace(one, state=MirrorState.PROMOTED) for one in topics]
+            await context.admin.change_topics(promoted, link=link)
+            await context.admin.delete_link(link.name)
+        except ProtocolError as error:  # the link has just changed or created a topic
+            if error.code not in (ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.POLICY_VIOLATION):
+                raise
 
 
 async def _restore_settings(broker: Broker) -> None:

@@ -39,6 +39,12 @@ ARCHIVE_COMMANDS = frozenset(
         "release_restores",
     }
 )
+MIRROR_COMMANDS = frozenset(
+    {"change_mirror", "delete_mirror_link", "create_mirrored_topics", "follow_topics"}
+)
+RECORDS_SINCE_28 = frozenset(
+    {"mirror_link", "remove_mirror_link", "mirrored_topic", "remove_mirrored_topic"}
+)
 SINCE = {
     26: frozenset(
         {
@@ -135,6 +141,14 @@ SINCE = {
     ),
     28: frozenset(
         {
+            *(f"Command.{kind}" for kind in MIRROR_COMMANDS),
+            *(f"Record.{kind}" for kind in RECORDS_SINCE_28),
+            *(
+                f"{name}.{field.name}"
+                for name, kind in pb.DESCRIPTOR.message_types_by_name.items()
+                if "Mirror" in name or "Follow" in name
+                for field in kind.fields
+            ),
             "Command.heal",
             "Heal.moves",
             "Heal.filled_broker_ids",
@@ -263,7 +277,7 @@ def test_a_cluster_of_the_first_level_gets_no_field_of_a_later_one(
         async with running_service(prepare=of_first_release) as harness:
             assert await send_every_command(harness) == {
                 kind for kind, row in COMMANDS.items() if row.sender is Sender.BROKER
-            } - SINCE_26 - ARCHIVE_COMMANDS - {
+            } - SINCE_26 - ARCHIVE_COMMANDS - MIRROR_COMMANDS - {
                 "undelete_topic",
                 "note_missed_markers",
                 "alter_account",
@@ -280,6 +294,7 @@ def test_a_cluster_of_the_first_level_gets_no_field_of_a_later_one(
                 == {field.name for field in pb.Record.DESCRIPTOR.fields}
                 - RECORDS_SINCE_26
                 - RECORDS_SINCE_27
+                - RECORDS_SINCE_28
             )
             commands = [pb.Command.FromString(data) for _, _, data in harness.quorum.commands]
             messages += [one for one in commands if one.WhichOneof("kind") not in SINCE_26]

@@ -1,0 +1,126 @@
+"""Turns an administrator's request into a link, and a link into what users may see. Pure."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Final, get_args
+
+from controller.mirror_state import MirrorLink, MirrorSecurity
+from ottla.client.cluster import parse_bootstrap
+from ottla.client.security import TOKEN_MECHANISM, Mechanism
+from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.mirror import Link, LinkRequest, SourceSecurity
+
+ADDRESSES_MAX: Final = 32
+PATTERNS_MAX: Final = 1_000
+_PATTERNS: Final = ("topics", "excluded_topics", "groups", "excluded_groups")
+_CHOICES: Final = (*_PATTERNS, "bytes_per_second", "syncs_groups", "syncs_rights", "syncs_schemas")
+_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
+
+
+def described(link: MirrorLink) -> Link:
+    choices = {name: getattr(link, name) for name in _CHOICES}
+    choices.update(topics=link.topics or ("*",), groups=link.groups or ("*",))
+    return Link(
+        name=link.name,
+        bootstrap=",".join(link.bootstrap),
+        source_cluster_id=link.source_cluster_id,
+        tls=link.security.is_tls,
+        mechanism=link.security.mechanism,
+        user=link.security.user,
+        is_paused=link.is_paused,
+        **choices,
+    )
+
+
+def new_link(request: LinkRequest) -> MirrorLink:
+    """A link that does not know its source's cluster id yet. INVALID_REQUEST."""
+    empty = MirrorLink(request.name, (), "")
+    return changed_link(empty, replace(request, bootstrap=request.bootstrap or ""))
+
+
+def changed_link(stored: MirrorLink, request: LinkRequest) -> MirrorLink:
+    """INVALID_REQUEST, whose message never quotes a credential."""
+    given = {name: value for name in _CHOICES if (value := getattr(request, name)) is not None}
+    link = replace(stored, **given)
+    if not 0 <= link.bytes_per_second < 1 << 63:
+        raise _invalid("the rate limit is out of range: give bytes per second, or 0 for no limit")
+    if sum(len(getattr(link, name)) for name in _PATTERNS) > PATTERNS_MAX:
+        raise _invalid(f"a mirror has at most {PATTERNS_MAX} patterns: combine some with *")
+    if request.bootstrap is not None:
+        link = replace(link, bootstrap=_addresses(request.bootstrap))
+    security = stored.security if request.security is None else _security(request.security)
+    keeps_secret = security.key_pem or (security.mechanism and request.secret is None)
+    if request.security is None and keeps_secret and set(link.bootstrap) - set(stored.bootstrap):
+        # Otherwise each administrator could read the password with a server of their own.
+        option = "--from-config" if security.key_pem else "--from-password-file"
+        raise _invalid(
+            f"stored credentials are never used for a new address: give them again, with {option}"
+        )
+    if request.secret is not None:
+        security = _with_secret(security, request.secret)
+    if security != stored.security:
+        _check_security(security)
+    return replace(link, security=security)
+
+
+def _addresses(text: str) -> tuple[str, ...]:
+    if "@" in text:
+        raise _invalid("an address has no user or password: use --from-user")
+    try:
+        addresses = tuple(dict.fromkeys(map(str, parse_bootstrap(text))))
+    except ConfigError as error:
+        raise _invalid(str(error)) from None
+    except ValueError:
+        raise _invalid("a port of the source is too long") from None
+    if len(addresses) > ADDRESSES_MAX or not all(map(str.isprintable, addresses)):
+        raise _invalid(f"name at most {ADDRESSES_MAX} of the source's brokers, as host:port")
+    return addresses
+
+
+def _security(given: SourceSecurity) -> MirrorSecurity:
+    key = given.tls_key or given.tls_cert
+    if key and not (given.tls_cert and "PRIVATE KEY-----" in key):
+        raise _invalid("a client certificate and its key belong together, both as text in PEM")
+    security = MirrorSecurity(
+        is_tls=given.tls or bool(given.tls_ca or given.tls_cert),
+        ca_pem=_certificates(given.tls_ca, "authority"),
+        certificate_pem=_certificates(given.tls_cert, "client certificate"),
+        key_pem=key,
+        mechanism=given.mechanism,
+        user=given.user,
+        checks_hostname=given.checks_hostname,
+    )
+    return _with_secret(security, given.secret)
+
+
+def _certificates(text: str, what: str) -> str:
+    """Without any key that the text contains, since only `key_pem` counts as a secret."""
+    found = _CERTIFICATE.findall(text)
+    if text and not found:
+        raise _invalid(f"the {what} must be text in PEM: brokers read no file for a mirror")
+    return "".join(f"{one}\n" for one in found)
+
+
+def _with_secret(security: MirrorSecurity, secret: str) -> MirrorSecurity:
+    if security.mechanism == TOKEN_MECHANISM:
+        return replace(security, token=secret)
+    return replace(security, password=secret)
+
+
+def _check_security(security: MirrorSecurity) -> None:
+    if not (security.mechanism or security.user or security.password):
+        return
+    if security.mechanism not in get_args(Mechanism):
+        known = ", ".join(get_args(Mechanism))
+        raise _invalid(f"a login at the source needs one of the SASL mechanisms {known}")
+    if security.mechanism == TOKEN_MECHANISM:
+        if security.user or not security.token:
+            raise _invalid(f"{TOKEN_MECHANISM} needs a token, and no user")
+    elif not (security.user and security.password):
+        raise _invalid(f"{security.mechanism} needs a user and a password")
+
+
+def _invalid(message: str) -> ProtocolError:
+    return ProtocolError(ErrorCode.INVALID_REQUEST, message)

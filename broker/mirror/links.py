@@ -1,0 +1,170 @@
+"""The actions that create, list, change and delete links."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from broker.mirror.calls import AdminCall
+from broker.mirror.context import MirrorContext
+from broker.mirror.definition import changed_link, described, new_link
+from broker.mirror.source import Source, SourceError
+from controller.generated import metadata_pb2 as pb
+from controller.mirror_commands import check_link, delete_link
+from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
+from controller.state import INTERNAL_TOPICS
+from ottla.client import mirror
+from ottla.client.cluster import Cluster
+from ottla.core.config_spec import shown
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.mirror import PROMOTED, Action, Link, LinkPlan, LinkRequest, Selection
+from ottla.core.problems import named
+
+ATTEMPTS_MAX: Final = 5
+CATCH_UP_MS: Final = 10_000
+
+
+class Links:
+    """Any broker serves these. Only a new link, address, credential or pattern needs the source."""
+
+    def __init__(self, context: MirrorContext) -> None:
+        self._context = context
+        context.actions[Action.LIST] = self._list
+        context.actions[Action.CREATE] = self._create
+        context.actions[Action.UPDATE] = self._update
+        context.actions[Action.PAUSE] = self._pause
+        context.actions[Action.RESUME] = self._resume
+        context.actions[Action.DELETE] = self._delete
+
+    async def create(self, link: MirrorLink, is_trial: bool) -> LinkPlan:
+        """Store a link of `new_link`, if its source responds."""
+        check_link(self._context.state, link)
+        plan = await self._plan(link)
+        if not is_trial:
+            source_id = plan.link.source_cluster_id
+            await self._context.admin.put_link(replace(link, source_cluster_id=source_id))
+        return plan
+
+    async def _list(self, call: AdminCall) -> list[Link]:
+        return [described(link) for _, link in sorted(self._context.state.mirror_links.items())]
+
+    async def _create(self, call: AdminCall) -> LinkPlan:
+        return await self.create(new_link(call.arguments(LinkRequest)), call.is_trial)
+
+    async def _update(self, call: AdminCall) -> LinkPlan:
+        request = call.arguments(LinkRequest)
+        stored = self._context.link(request.name)
+        link = changed_link(stored, request)
+        plan = LinkPlan(link=described(link))
+        if any(
+            getattr(link, name) != getattr(stored, name)
+            for name in ("bootstrap", "security", "topics", "excluded_topics", "syncs_schemas")
+        ):
+            plan = await self._plan(link)
+        changed = await self._change(call, link.name, lambda now: changed_link(now, request))
+        return replace(plan, link=changed)
+
+    async def _pause(self, call: AdminCall) -> Link:
+        name = call.arguments(Selection).name
+        return await self._change(call, name, lambda link: replace(link, is_paused=True))
+
+    async def _resume(self, call: AdminCall) -> Link:
+        wanted = call.arguments(Selection)
+        name = wanted.name
+        if self._context.link(name).security.lacks_secret:
+            raise ProtocolError(
+                ErrorCode.INVALID_REQUEST,
+                f"the mirror '{name}' has lost its password or key in a recovery: give it again "
+                f"with 'ottla mirror update {name}'",
+            )
+        stopped = [*self._stopped(name, wanted.topics)]
+        if stopped and not call.is_trial:
+            resumed = [replace(one, state=MirrorState.MIRRORING, reason="") for one in stopped]
+            await self._context.admin.change_topics(resumed)
+        return await self._change(call, name, lambda link: replace(link, is_paused=False))
+
+    async def _delete(self, call: AdminCall) -> Link:
+        link = self._context.link(call.arguments(Selection).name)
+        if call.is_trial:
+            delete_link(self._context.state, pb.DeleteMirrorLink(name=link.name))
+        else:
+            await self._context.admin.delete_link(link.name)
+        return described(link)
+
+    async def _change(
+        self, call: AdminCall, name: str, change: Callable[[MirrorLink], MirrorLink]
+    ) -> Link:
+        """The runner stores notes in the link, so the revision may change at any time."""
+        for attempt in range(1, ATTEMPTS_MAX + 1):
+            link = change(self._context.link(name))
+            try:
+                if not call.is_trial:
+                    await self._context.admin.put_link(link)
+                break
+            except ProtocolError as error:
+                if error.code is not ErrorCode.INVALID_UPDATE_VERSION or attempt == ATTEMPTS_MAX:
+                    raise
+            await self._context.controller.catch_up.wait(CATCH_UP_MS)
+        return described(link)
+
+    def _topics(self, link_name: str) -> dict[str, MirroredTopic]:
+        state = self._context.state
+        return {state.topics[one.topic_id].name: one for one in state.topics_of_link(link_name)}
+
+    def _stopped(self, link_name: str, names: Sequence[str]) -> Iterator[MirroredTopic]:
+        """A topic that is mirrored already is no error, so that the call can be repeated."""
+        topics = self._topics(link_name)
+        for name in dict.fromkeys(names):
+            state = topics[name].state if name in topics else None
+            if state is MirrorState.STOPPED:
+                yield topics[name]
+            elif state is not MirrorState.MIRRORING:
+                raise ProtocolError(
+                    ErrorCode.INVALID_REQUEST,
+                    f"the mirror '{link_name}' has no stopped topic '{shown(name)}': 'ottla mirror "
+                    f"status {link_name}' shows its topics",
+                )
+
+    async def _plan(self, link: MirrorLink) -> LinkPlan:
+        with _opened(link) as source:
+            topics = await source.topics()
+            link = replace(link, source_cluster_id=topics.cluster_id)
+            if not link.revision:
+                check_link(self._context.state, link)
+            selected = {name for name in topics.found if link.selects_topic(name)} - INTERNAL_TOPICS
+            await self._check_no_cycle(link, source, selected)
+        return LinkPlan(link=described(link), topics=tuple(sorted(selected)))
+
+    async def _check_no_cycle(
+        self, link: MirrorLink, source: Source, selected: Collection[str]
+    ) -> None:
+        """A cycle of any length leads a topic of this cluster back to it, as a source's copy."""
+        taken = (self._context.state.topic_ids.keys() & selected) - self._topics(link.name).keys()
+        if taken and (returning := sorted(taken & await source.call(_copies))):
+            raise ProtocolError(
+                ErrorCode.INVALID_REQUEST,
+                f"the source only mirrors {named('topic', returning)} that this cluster has too, "
+                "which would close a cycle: use --exclude-topic, or promote the source's mirror "
+                "and run 'ottla mirror reverse'",
+            )
+
+
+@contextlib.contextmanager
+def _opened(link: MirrorLink) -> Iterator[Source]:
+    """A client would retry the source's error code, or take it for this cluster's."""
+    try:
+        with contextlib.closing(Source(link)) as source:
+            yield source
+    except SourceError as error:
+        raise ProtocolError(ErrorCode.INVALID_CONFIG, error.message) from None
+
+
+def _copies(cluster: Cluster) -> set[str]:
+    """The source's read-only topics. None for a Kafka, or without Describe on its cluster."""
+    try:
+        statuses = [mirror.status(cluster, link.name, ()) for link in mirror.links(cluster)]
+    except OttlaError:
+        return set()
+    return {one.name for status in statuses for one in status.topics if one.state != PROMOTED}
