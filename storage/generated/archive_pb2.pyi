@@ -288,6 +288,7 @@ class Topic(_message.Message):
     IS_COMPACTED_FIELD_NUMBER: _builtins.int
     LEADER_EPOCH_MAX_FIELD_NUMBER: _builtins.int
     IS_PARTIAL_FIELD_NUMBER: _builtins.int
+    IS_MIRRORED_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     name: _builtins.str
     replication_factor: _builtins.int
@@ -299,6 +300,8 @@ class Topic(_message.Message):
     """No batch of the topic has a higher leader epoch."""
     is_partial: _builtins.bool
     """A partition does not end at the time of this manifest's restore point."""
+    is_mirrored: _builtins.bool
+    """A mirror link writes it, so no hold of commits keeps its transactions whole."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Partition]:
         """By index."""
@@ -320,10 +323,11 @@ class Topic(_message.Message):
         is_compacted: _builtins.bool = ...,
         leader_epoch_max: _builtins.int = ...,
         is_partial: _builtins.bool = ...,
+        is_mirrored: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_backed_up", b"is_backed_up", "is_compacted", b"is_compacted", "is_partial", b"is_partial", "is_tiered", b"is_tiered", "leader_epoch_max", b"leader_epoch_max", "name", b"name", "partitions", b"partitions", "replication_factor", b"replication_factor", "settings", b"settings", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_backed_up", b"is_backed_up", "is_compacted", b"is_compacted", "is_mirrored", b"is_mirrored", "is_partial", b"is_partial", "is_tiered", b"is_tiered", "leader_epoch_max", b"leader_epoch_max", "name", b"name", "partitions", b"partitions", "replication_factor", b"replication_factor", "settings", b"settings", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
