@@ -13,7 +13,7 @@ import random
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from broker.control.metadata_cache import MetadataDelta
 from broker.coordinators.groups.kind import KindRequest, ResultT, TopicsView
@@ -50,6 +50,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from storage.memory import budget
 from storage.time_slicing import paced
+
+if TYPE_CHECKING:
+    from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 
 
 class Replicas(Protocol):
@@ -123,7 +126,12 @@ class GroupCoordinator:
     def _new_machine(self, index: int) -> GroupMachine:
         most = min(self._settings.record_bytes_max, record_bytes_max(self._metadata.state, TOPIC))
         settings = replace(self._settings, record_bytes_max=most)
-        return GroupMachine(settings, self.topics_view, self._group_configs)
+        return GroupMachine(
+            settings,
+            self.topics_view,
+            self._group_configs,
+            lambda: bool(self._metadata.state.mirrored_topics),
+        )
 
     async def run(self) -> None:
         """Load partitions, apply deadlines and remove old offsets until cancelled."""
@@ -219,6 +227,20 @@ class GroupCoordinator:
             lambda m, ticket, turn: m.fetch(request, ticket, turn),
             may_be_empty=True,
         )
+
+    def copy_offsets(self, group_id: str, copies: Sequence[OffsetCopy]) -> asyncio.Future[bool]:
+        """Store offsets from a mirror's source. The result is False if the group keeps its own."""
+        return self._submit(
+            group_id,
+            lambda m, ticket, turn: m.copy_offsets(group_id, copies, ticket, turn),
+            may_create=True,
+            may_be_empty=True,
+        )
+
+    def confirm_copies(self, topics: Sequence[str]) -> None:
+        """Let the offsets in mirrored topics expire that `copy_offsets` does not renew."""
+        for index in self.runtime.indexes:
+            self.runtime.tell(index, lambda machine, turn: machine.mirrored.confirm(topics, turn))
 
     def is_current(self, fetched: FetchedOffset) -> bool:
         """Whether an offset was committed for the topic that currently has this name."""
@@ -343,11 +365,17 @@ class GroupCoordinator:
         state, version = self._metadata.state, self._view_version
         topics = [*state.topics.values()]
         undeletable = {topic.topic_id: topic.name for topic, _ in state.undeletable_topics()}
+        mirrored = state.mirrored_topics.copy()
         view = TopicsView(
             {t.name: (t.topic_id, len(t.partitions)) for t in paced(topics)},
             version,
             undeletable,
             any(topic.undeleted_partition_count for topic in paced(topics)),
+            {
+                topic.name: mirrored[topic.topic_id].since_timestamp_ms
+                for topic in paced(topics if mirrored else ())
+                if topic.topic_id in mirrored and state.is_mirrored(topic.topic_id)
+            },
         )
         if version == self._view_version:
             self._view = view
@@ -363,7 +391,8 @@ class GroupCoordinator:
             self.outside_state.cancel_jobs(lambda group: self._index_of(group) == change.index)
 
     def _on_metadata(self, delta: MetadataDelta) -> None:
-        if delta.topics or delta.deleted or delta.purged or delta.snapshot or delta.acls:
+        has_other_topics = delta.topics or delta.deleted or delta.purged or delta.snapshot
+        if has_other_topics or delta.acls or delta.mirrors:
             self._view = None
             self._view_version += 1
         if gone := {i: name for i, name in delta.deleted.items() if not self._may_be_used(i)}:

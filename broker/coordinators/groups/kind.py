@@ -48,6 +48,8 @@ class TopicsView:
     """The names of the deleted topics that can be undeleted, oldest deletion first."""
     has_undeleted: bool = False
     """Whether one of `topics` was undeleted."""
+    mirror_periods: Mapping[str, int] = field(default_factory=dict)
+    """Of the topics that are mirrored and not promoted, by name (mirrored_offsets.py)."""
 
     @cached_property
     def names(self) -> Mapping[Uuid, str]:

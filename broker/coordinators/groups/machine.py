@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Mapping, Sequence
 from enum import Enum, auto
 from itertools import chain
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from broker.coordinators.groups import records
 from broker.coordinators.groups.all_kinds import COMMON_KINDS, Kinds, all_kinds
@@ -52,6 +52,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.time_slicing import paced, pause
 
+if TYPE_CHECKING:
+    from broker.coordinators.groups.mirrored_offsets import MirroredOffsets, OffsetCopy
+
 GROUPS_PER_TURN: Final = 100
 OFFSETS_PER_TURN: Final = 5_000
 """The limits for one `on_deadline`. The rest stays due."""
@@ -73,9 +76,11 @@ class GroupMachine:
 
     __slots__ = (
         "_deadlines",
+        "_has_mirrors",
         "_is_live",
         "_is_restored",
         "_kinds",
+        "_mirrored",
         "_moves",
         "_parked",
         "_requests",
@@ -92,6 +97,7 @@ class GroupMachine:
         settings: GroupSettings,
         topics: Callable[[], TopicsView] = lambda: NO_TOPICS,
         configs: Callable[[str], Mapping[str, str]] = lambda group_id: {},
+        has_mirrors: Callable[[], bool] = lambda: False,
     ) -> None:
         """`topics` returns the current topics, and `configs` the current settings of a group."""
         self.offsets = offsets = OffsetStore()
@@ -111,6 +117,8 @@ class GroupMachine:
         self._add_kinds(COMMON_KINDS)
         self._parked: dict[Ticket, str] = {}
         """The group of each request whose response waits for more than a commit of records."""
+        self._has_mirrors = has_mirrors
+        self._mirrored: MirroredOffsets | None = None
         self._is_live = False
         self._is_restored = False
         """The state is that of a restore point, and `_take_over` is due."""
@@ -258,7 +266,26 @@ class GroupMachine:
         self._check_moved()
         group = self._find(request.group_id)
         check_committer(group, request, turn.moment.now_ms, is_transactional=is_transactional)
-        return append_offsets(request, turn, self._settings)
+        codes = append_offsets(request, turn, self._settings)
+        if self._has_mirrors():
+            self.mirrored.mark_commits(turn)
+        return codes
+
+    @property
+    def mirrored(self) -> MirroredOffsets:
+        if self._mirrored is None:
+            from broker.coordinators.groups.mirrored_offsets import MirroredOffsets
+
+            self._mirrored = MirroredOffsets(self.offsets, self.pending, self._surroundings)
+        return self._mirrored
+
+    def copy_offsets(
+        self, group_id: str, copies: Sequence[OffsetCopy], ticket: Ticket, turn: Turn[Record]
+    ) -> None:
+        """Respond with the result of `MirroredOffsets.copy`."""
+        self._check_moved()
+        group = self.groups.get(group_id) or ClassicGroup(group_id)
+        turn.respond(ticket, self.mirrored.copy(group, copies, turn))
 
     def has_group(self, group_id: str) -> bool:
         return self._find(group_id) is not None
@@ -454,7 +481,8 @@ class GroupMachine:
             group = self._find(group_id)
             if group is None or self.pending.of_group(group_id):
                 continue  # the group is gone, or a transaction uses it
-            looked_at += expire_group(group, self.offsets, turn, self._settings)
+            spared = self.mirrored.renew(group_id, turn) if self._has_mirrors() else ()
+            looked_at += expire_group(group, self.offsets, turn, self._settings, spared)
             if looked_at > OFFSETS_PER_TURN:
                 break
 

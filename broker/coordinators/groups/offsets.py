@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 
@@ -217,7 +217,11 @@ def check_committer(
 
 
 def expire_group(
-    group: Group, store: OffsetStore, turn: Turn[Record], settings: GroupSettings
+    group: Group,
+    store: OffsetStore,
+    turn: Turn[Record],
+    settings: GroupSettings,
+    spared: Container[str] = (),
 ) -> int:
     """Append the tombstones that are due. Returns the number of offsets that were checked.
 
@@ -227,6 +231,7 @@ def expire_group(
         consumer group (KIP-848)        the same, for topics to which no member subscribes
         share group (KIP-932)           never expires
         topics that can be undeleted    nothing expires (kept_offsets.py)
+        `spared` topics                 nothing expires (mirrored_offsets.py)
         other states                    nothing expires
         commits with a retention time   after that time (OffsetCommit up to version 4)
 
@@ -239,7 +244,7 @@ def expire_group(
     for topic, partitions in store.of_group(group_id).items():
         for partition, committed in paced(partitions.items()):
             looked_at += 1
-            is_used = in_use is None or topic in in_use or is_deleted_name(topic)
+            is_used = in_use is None or topic in in_use or topic in spared or is_deleted_name(topic)
             if not is_used and _is_expired(
                 committed, group, turn.moment.expiry_timestamp_ms, settings
             ):

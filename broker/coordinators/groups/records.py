@@ -5,6 +5,7 @@
 
 This module encodes the committed offsets. Values are written in version 1 if they have an expiry
 time, in version 4 if they have a topic id, and otherwise in version 3, as in Kafka 4.3.
+The period of a mirror is a second tagged field of version 4, which other readers skip.
 """
 
 from __future__ import annotations
@@ -34,6 +35,10 @@ _VALUE_START: Final = Struct(">hqiB")
 _INT64: Final = Struct(">q")
 _TOPIC_ID_TAG: Final = b"\1\0\x10"
 """The start of the tagged fields: one field, with number 0 and 16 bytes."""
+_MIRROR_TAGS: Final = Struct(">3s16s3sq")
+_FIRST_OF_TWO_TAGS: Final = b"\2\0\x10"
+_PERIOD_TAG: Final = b"\x90\x4e\x08"
+"""Number 10,000, far above Kafka's, with 8 bytes."""
 KEYS_WITH_HISTORY: Final = (VERSION.pack(8),)
 """The current assignments of consumers. Earlier ones show since when a member has a partition."""
 _OFFSET_KEY: Final = 1
@@ -143,11 +148,19 @@ def _encode_offset(committed: CommittedOffset) -> bytes:
     if committed.expire_timestamp_ms is not None:
         value.expire_timestamp = committed.expire_timestamp_ms
         version = _OFFSET_VALUE_WITH_EXPIRY
-    return VERSION.pack(version) + value.encode(version)
+    data = VERSION.pack(version) + value.encode(version)
+    if committed.mirror_period is None or version != _OFFSET_VALUE_WITH_TOPIC_ID:
+        return data
+    return data.removesuffix(_TOPIC_ID_TAG + committed.topic_id) + _MIRROR_TAGS.pack(
+        _FIRST_OF_TWO_TAGS, committed.topic_id, _PERIOD_TAG, committed.mirror_period
+    )
 
 
 def _decode_offset(data: bytes) -> CommittedOffset:
     value = OffsetCommitValue.decode(data, read_version(data), 2)
+    has_period = value.topic_id != NIL_UUID and data[-_MIRROR_TAGS.size : -_INT64.size] == (
+        _FIRST_OF_TWO_TAGS + value.topic_id + _PERIOD_TAG
+    )
     return CommittedOffset(
         offset=value.offset,
         leader_epoch=value.leader_epoch,
@@ -155,4 +168,5 @@ def _decode_offset(data: bytes) -> CommittedOffset:
         commit_timestamp_ms=value.commit_timestamp,
         expire_timestamp_ms=None if value.expire_timestamp == -1 else value.expire_timestamp,
         topic_id=value.topic_id,
+        mirror_period=_INT64.unpack(data[-_INT64.size :])[0] if has_period else None,
     )

@@ -45,6 +45,8 @@ class CommittedOffset:
     """Set only for commits with their own retention time (OffsetCommit up to version 4)."""
     topic_id: Uuid = NIL_UUID
     """Nil if the offset was committed before topic ids were stored."""
+    mirror_period: int | None = None
+    """Set if a client moved the offset while its topic was mirrored (mirrored_offsets.py)."""
 
 
 @dataclass(frozen=True, slots=True)

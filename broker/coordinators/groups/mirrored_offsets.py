@@ -1,0 +1,134 @@
+"""The offsets of mirrored topics, which a link copies from its source (broker/mirror/groups.py).
+
+A *period* identifies one stretch of time in which a topic is mirrored. If a client moves an offset
+in that time, the offset is stored with the period, and the link leaves it alone. A reversed link
+begins another period, so it replaces the earlier commits. No clocks are compared.
+
+The link renews the offsets that the source has, and the others expire as usual. If the link does
+not confirm its work, retention renews all of them, because a failover may follow.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from broker.coordinators.groups.group import Group
+from broker.coordinators.groups.kind import Surroundings
+from broker.coordinators.groups.offsets import OffsetStore
+from broker.coordinators.groups.pending import PendingOffsets
+from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord, Record
+from broker.coordinators.runtime.machine import Turn
+from ottla.core.errors import ErrorCode, ProtocolError
+from storage.time_slicing import paced
+
+RENEWALS_PER_RETENTION: Final = 8
+
+
+class OffsetCopy(NamedTuple):
+    topic: str
+    partition: int
+    period: int
+    offset: int
+    metadata: str
+    end_offset: int
+    """Of the partition's copy. A consumer beyond it would reset its position."""
+
+    def capped(self, present: int | None) -> int:
+        """A new leader may report a lower end for a moment. That must not rewind a group."""
+        return min(self.offset, max(self.end_offset, present or 0))
+
+
+class MirroredOffsets:
+    """Decides for the groups of one partition of __consumer_offsets."""
+
+    def __init__(
+        self, store: OffsetStore, pending: PendingOffsets, surroundings: Surroundings
+    ) -> None:
+        self._store = store
+        self._pending = pending
+        self._topics = surroundings.topics
+        self._renewal_ms = surroundings.settings.offsets_retention_ms // RENEWALS_PER_RETENTION
+        self._confirmed: dict[str, int] = {}
+        """The wall time at which the link had copied all offsets of each topic."""
+
+    def copy(self, group: Group, copies: Sequence[OffsetCopy], turn: Turn[Record]) -> bool:
+        """Append the changed offsets. Return False if one differs and belongs to a local client.
+
+        Raises COORDINATOR_LOAD_IN_PROGRESS if a topic is not mirrored in that period.
+        """
+        view, timestamp_ms = self._topics(), turn.moment.timestamp_ms
+        if any(view.mirror_periods.get(one.topic) != one.period for one in copies):
+            raise ProtocolError(
+                ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the state of a mirrored topic has changed"
+            )
+        if group.kind == "share":
+            return False
+        in_use = group.topics_in_use()
+        stored, is_equal = self._store.of_group(group.group_id), True
+        pending = self._pending.of_group(group.group_id)
+        for one in paced(copies):
+            topic_id = view.topics[one.topic][0]
+            new = old = stored.get(one.topic, {}).get(one.partition)
+            if old is not None and old.topic_id != topic_id:
+                new = old = None
+            is_pending = (one.topic, one.partition) in pending
+            is_read = in_use is None or one.topic in in_use
+            if is_pending or is_read or (old is not None and old.mirror_period == one.period):
+                is_equal &= old is not None and old.offset == one.offset
+            else:
+                offset = one.capped(None if old is None else old.offset)
+                if old is None or (old.offset, old.metadata) != (offset, one.metadata):
+                    # A leader epoch of the source means nothing here.
+                    new = CommittedOffset(offset, -1, one.metadata, timestamp_ms, None, topic_id)
+            if new is not None and not is_pending:
+                new = self._renewed(new, timestamp_ms)
+                if new is not old:
+                    turn.append(OffsetRecord(group.group_id, one.topic, one.partition, new))
+        return is_equal
+
+    def mark_commits(self, turn: Turn[Record]) -> None:
+        """Add the period to a client's commits. An idle consumer's repeated commit gets none."""
+        view = self._topics()
+        for at, record in enumerate(paced(turn.records)):
+            if not isinstance(record, OffsetRecord) or record.committed is None:
+                continue
+            if (period := view.mirror_periods.get(record.topic)) is None:
+                continue
+            old = self._store.of_group(record.group_id).get(record.topic, {}).get(record.partition)
+            if old is not None and old.offset == record.committed.offset:
+                period = old.mirror_period
+            marked = replace(
+                record.committed,
+                mirror_period=period,
+                expire_timestamp_ms=None,
+                topic_id=view.topics[record.topic][0],
+            )
+            turn.records[at] = replace(record, committed=marked)
+
+    def confirm(self, topics: Iterable[str], turn: Turn[Record]) -> None:
+        """Note that the link has copied all offsets that the source has in `topics`."""
+        confirmed = self._confirmed | dict.fromkeys(topics, turn.moment.timestamp_ms)
+        mirrored = self._topics().mirror_periods
+        self._confirmed = {name: confirmed[name] for name in confirmed.keys() & mirrored.keys()}
+
+    def renew(self, group_id: str, turn: Turn[Record]) -> set[str]:
+        """Renew a group's offsets in the unconfirmed topics, and return those topics."""
+        stored, timestamp_ms = self._store.of_group(group_id), turn.moment.timestamp_ms
+        topics = {
+            name
+            for name in stored.keys() & self._topics().mirror_periods.keys()
+            if name not in self._confirmed
+            or timestamp_ms - self._confirmed[name] >= self._renewal_ms
+        }
+        for name in sorted(topics):
+            for index, old in paced(stored[name].items()):
+                if (new := self._renewed(old, timestamp_ms)) is not old:
+                    turn.append(OffsetRecord(group_id, name, index, new))
+        return topics
+
+    def _renewed(self, committed: CommittedOffset, timestamp_ms: int) -> CommittedOffset:
+        if timestamp_ms - committed.commit_timestamp_ms < self._renewal_ms:
+            return committed
+        return replace(committed, commit_timestamp_ms=timestamp_ms, expire_timestamp_ms=None)
