@@ -102,6 +102,7 @@ class SchemaStore:
         if fault := level_fault(state, 27, "changes need"):
             raise read_only(fault)
         topic = state.topic_named(self.topic)
+        self._check_not_mirrored()
         if topic is not None and len(topic.partitions) > 1:
             raise read_only(
                 f"topic '{self.topic}' has {len(topic.partitions)} partitions, and only the first "
@@ -138,10 +139,22 @@ class SchemaStore:
         topic = self._metadata.state.topic_named(self.topic)
         if topic is None:
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        if request.records:
+            self._check_not_mirrored()
         partition = self._replicas.partition_by_id(topic.topic_id, 0)
         if self._reserved is not None and not self._replicas.log_config(topic).is_backed_up:
             await self._turn_backup_on()
         return await self._leader.serve(topic.topic_id, partition, request)
+
+    def _check_not_mirrored(self) -> None:
+        state = self._metadata.state
+        topic_id = state.topic_ids.get(self.topic)
+        if topic_id is not None and state.is_mirrored(topic_id):
+            link = state.mirrored_topics[topic_id].link
+            raise read_only(
+                f"topic '{self.topic}' is mirrored by link '{link}'. Send changes to the source's "
+                f"registry, or run 'ottla mirror promote {link}'"
+            )
 
     async def _check_not_reserved(self) -> None:
         """Fail early, or the time-out of HTTP would hide the cause."""
