@@ -226,6 +226,7 @@ def _tls_context(security: MirrorSecurity) -> ssl.SSLContext | None:
         context = client_context(cadata=security.ca_pem.encode("ascii", "ignore").decode() or None)
     except ssl.SSLError:
         raise ConfigError("the link's authority is not a certificate in PEM") from None
+    context.check_hostname = security.checks_hostname
     if security.certificate_pem:
         try:
             with tempfile.TemporaryDirectory() as folder:  # only its owner can open it

@@ -66,41 +66,42 @@ def describe_group(cluster: Cluster, group_id: str) -> GroupDescription:
     """Describe one group of any type. An unknown group has the state ``Dead``, or raises
     GROUP_ID_NOT_FOUND if the broker supports KIP-1043."""
     link = GroupCoordinatorLink(cluster, group_id)
-
-    def attempt() -> GroupDescription:
-        response = link.ask(
-            ApiKey.DESCRIBE_GROUPS, DescribeGroupsRequest([group_id]), DescribeGroupsResponse
-        )
-        group = response.groups[0]
-        if group.error_code == ErrorCode.GROUP_ID_NOT_FOUND or group.group_state == "Dead":
-            found = describe_by_type(link)
-            if found is not None:
-                return found
-        link.check(group.error_code)
-        # The members of Kafka Connect, for example, have assignments of another format.
-        are_consumers = group.protocol_type == PROTOCOL_TYPE
-        return GroupDescription(
-            group_id=group.group_id,
-            state=group.group_state,
-            protocol_type=group.protocol_type,
-            protocol=group.protocol_data,
-            coordinator_id=link.node_id,
-            members=tuple(
-                GroupMember(
-                    member.member_id,
-                    member.group_instance_id,
-                    member.client_id,
-                    member.client_host,
-                    tuple(decode_assignment(member.member_assignment if are_consumers else b"")),
-                )
-                for member in sorted(group.members, key=lambda member: member.member_id)
-            ),
-        )
-
     try:
-        return cluster.retry(f"describing group '{group_id}'", attempt)
+        return cluster.retry(f"describing group '{group_id}'", lambda: describe_at(link))
     finally:
         link.forget()
+
+
+def describe_at(link: GroupCoordinatorLink) -> GroupDescription:
+    """Like `describe_group`, without retries."""
+    response = link.ask(
+        ApiKey.DESCRIBE_GROUPS, DescribeGroupsRequest([link.group_id]), DescribeGroupsResponse
+    )
+    group = response.groups[0]
+    if group.error_code == ErrorCode.GROUP_ID_NOT_FOUND or group.group_state == "Dead":
+        found = describe_by_type(link)
+        if found is not None:
+            return found
+    link.check(group.error_code)
+    # The members of Kafka Connect, for example, have assignments of another format.
+    are_consumers = group.protocol_type == PROTOCOL_TYPE
+    return GroupDescription(
+        group_id=group.group_id,
+        state=group.group_state,
+        protocol_type=group.protocol_type,
+        protocol=group.protocol_data,
+        coordinator_id=link.node_id,
+        members=tuple(
+            GroupMember(
+                member.member_id,
+                member.group_instance_id,
+                member.client_id,
+                member.client_host,
+                tuple(decode_assignment(member.member_assignment if are_consumers else b"")),
+            )
+            for member in sorted(group.members, key=lambda member: member.member_id)
+        ),
+    )
 
 
 def committed_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, int]:

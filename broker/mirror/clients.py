@@ -1,0 +1,152 @@
+"""Finds the clients that still use mirrored topics at the source.
+
+Kafka's protocol lists no connections. It reports the members of groups and, from 2.8 on, idempotent
+producers. Other clients show only by the offsets that they move. A consumer that neither joins a
+group nor commits is not found.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Iterator, Mapping
+from typing import Final, Generic, TypeVar
+
+from broker.mirror.source import SourceError, read_topics
+from broker.mirror.source_groups import list_groups
+from ottla.client.cluster import Cluster
+from ottla.client.connection import Connection
+from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.errors import ClientError
+from ottla.client.group_admin import describe_at
+from ottla.client.leaders import TopicPartition
+from ottla.client.transactions import ActiveProducer, describe_producers, list_transactions
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.mirror import SourceClient
+
+ACTIVE_MS_MAX: Final = 60_000
+"""A client without a group's membership is listed for this long after its last change."""
+CLIENTS_MAX: Final = 500
+"""Of each kind."""
+MEMBERS_MAX: Final = 20
+Key = TypeVar("Key", bound=Hashable)
+
+
+class Movements(Generic[Key]):
+    """Remembers when each value was seen to change."""
+
+    def __init__(self) -> None:
+        self._seen: dict[Key, tuple[int, int | None]] = {}
+
+    def note(self, values: Mapping[Key, int], now_ms: int) -> None:
+        seen = {}
+        for key, value in values.items():
+            before = self._seen.get(key, (value, None))
+            seen[key] = before if before[0] == value else (value, now_ms)
+        self._seen = seen
+
+    def recent(self, now_ms: int) -> dict[Key, int]:
+        """The time since each recent change."""
+        return {
+            key: now_ms - moved_ms
+            for key, (_, moved_ms) in self._seen.items()
+            if moved_ms is not None and now_ms - moved_ms < ACTIVE_MS_MAX
+        }
+
+
+def find_clients(
+    cluster: Cluster,
+    topics: Collection[str],
+    *,
+    grown: Mapping[TopicPartition, int],
+    committed: Mapping[tuple[str, str], int],
+    timestamp_ms: int,
+) -> tuple[SourceClient, ...]:
+    """`grown` and `committed` are from `Movements.recent`, the second by group and topic."""
+    groups = {one.name: one for one in _groups(cluster, topics)}
+    idle: dict[str, dict[str, int]] = defaultdict(dict)
+    for (group_id, topic), idle_ms in committed.items():
+        if topic in topics and group_id not in groups:
+            idle[group_id][topic] = idle_ms
+    groups |= {name: _client("group", name, used) for name, used in idle.items()}
+    producers = _producers(cluster, topics, grown, timestamp_ms)
+    return (*[groups[name] for name in sorted(groups)][:CLIENTS_MAX], *producers[:CLIENTS_MAX])
+
+
+class _KnownCoordinator(GroupCoordinatorLink):
+    def __init__(self, cluster: Cluster, group_id: str, connection: Connection) -> None:
+        super().__init__(cluster, group_id)
+        self._known = connection
+
+    def connection(self) -> Connection:
+        return self._known
+
+
+def _groups(cluster: Cluster, topics: Collection[str]) -> Iterator[SourceClient]:
+    faults: list[str] = []
+    for connection, listed in list_groups(cluster, faults):
+        for one in listed:
+            if one.group_state in ("Empty", "Dead"):
+                continue
+            try:
+                group = describe_at(_KnownCoordinator(cluster, one.group_id, connection))
+            except (ProtocolError, DecodeError):  # it is forbidden, gone or not a consumer's
+                continue
+            read = {name for member in group.members for name, _ in member.partitions}
+            used = sorted(name for name in read if name in topics)
+            # During a rebalance, the members have no partitions.
+            if used or (group.members and not read and group.state != "Stable"):
+                members = {f"{m.client_id} at {m.client_host.lstrip('/')}" for m in group.members}
+                yield SourceClient(
+                    kind="group",
+                    name=one.group_id,
+                    topics=tuple(used),
+                    members=tuple(sorted(members)[:MEMBERS_MAX]),
+                )
+    if faults:  # a part of the list would look like all of it
+        raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, faults[0])
+
+
+def _producers(
+    cluster: Cluster,
+    topics: Collection[str],
+    grown: Mapping[TopicPartition, int],
+    timestamp_ms: int,
+) -> list[SourceClient]:
+    partitions = [
+        (name, one.index)
+        for name, topic in read_topics(cluster, topics).found.items()
+        for one in topic.partitions
+        if one.leader_id is not None
+    ]
+    producers: list[ActiveProducer] = []
+    names: dict[int, str] = {}
+    with contextlib.suppress(ClientError, ProtocolError):  # the growth of the logs remains
+        producers = [
+            one
+            for one in describe_producers(cluster, partitions)
+            if one.transaction_start_offset is not None
+            or abs(timestamp_ms - one.last_timestamp_ms) < ACTIVE_MS_MAX
+        ]
+        if producers:
+            names = {one.producer_id: one.transactional_id for one in list_transactions(cluster)}
+    writes = [
+        (
+            names.get(one.producer_id, str(one.producer_id)),
+            one.topic,
+            max(0, timestamp_ms - one.last_timestamp_ms),
+        )
+        for one in producers
+    ]
+    explained = {(one.topic, one.partition) for one in producers}
+    writes += [("", key[0], grown[key]) for key in grown.keys() - explained if key[0] in topics]
+    idle: dict[str, dict[str, int]] = defaultdict(dict)
+    for name, topic, idle_ms in sorted(writes):
+        idle[name].setdefault(topic, idle_ms)
+    return [_client("producer", name, used) for name, used in idle.items()]
+
+
+def _client(kind: str, name: str, idle: Mapping[str, int]) -> SourceClient:
+    return SourceClient(
+        kind=kind, name=name, topics=tuple(sorted(idle)), idle_ms=min(idle.values())
+    )

@@ -1,0 +1,222 @@
+"""Copies the offsets of a source's groups to their coordinators in this cluster.
+
+The runner sends all offsets in each round, and keeps no state. A coordinator writes only those that
+have changed, and protects what its own clients have committed
+(broker/coordinators/groups/mirrored_offsets.py).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from broker.coordinators.groups.mirrored_offsets import OffsetCopy
+from broker.mirror.source import Source
+from broker.mirror.source_groups import read_groups
+from broker.mirror.topics import is_recreated, mirroring
+from broker.replication.remote_ends import PARTITIONS_MAX
+from broker.shares.state.interfaces import ShareKey, ShareState
+from controller.mirror_state import MirrorLink
+from ottla.client.errors import sentence
+from ottla.client.leaders import TopicPartition
+from ottla.core.errors import ErrorCode, ProtocolError
+from storage.time_slicing import paced
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+OFFSETS_PER_CALL: Final = 500
+GROUPS_PER_CALL: Final = 50
+METADATA_LENGTH_PER_CALL: Final = 64 * 1024
+STORE_SECONDS_MAX: Final = 8.0
+_STORE: Final = "groups.store"
+_CONFIRM: Final = "groups.confirm"
+
+
+class GroupCopy(NamedTuple):
+    group_id: str
+    is_share: bool
+    offsets: list[OffsetCopy]
+
+
+@dataclass(slots=True)
+class CopiedGroups:
+    """The result of one round."""
+
+    sums: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
+    """Of the source's offsets, by group and topic. They change while a group consumes there."""
+    kept: set[str] = field(default_factory=set)
+    """The groups that consume here, and whose offsets differ from the source's."""
+    faults: list[str] = field(default_factory=list)
+
+
+class GroupCopier:
+    """One for each broker: the runner calls `copy`, and all brokers serve its calls."""
+
+    def __init__(self, context: MirrorContext) -> None:
+        self._context = context
+        context.serve(_STORE, self._store)
+        context.serve(_CONFIRM, self._confirm)
+
+    async def copy(
+        self, link: MirrorLink, source: Source, drained: Collection[str] | None = None
+    ) -> CopiedGroups:
+        """Copy the offsets in all topics, or exactly those in topics that have all their records.
+
+        Raises ProtocolError, and pauses inside `run_coroutine`.
+        """
+        context, is_final = self._context, drained is not None
+        copies = mirroring(context, link.name)
+        names = copies.keys() & (copies if drained is None else drained)
+        if not names:
+            return CopiedGroups()
+        found = await source.call(
+            read_groups, link.selects_group, names.__contains__, require_stable=is_final
+        )
+        # Afterwards, so that no offset of a recreated topic reaches the copy of the former one.
+        listed = (await source.topics(names)).found
+        valid = {one for one in names & listed.keys() if not is_recreated(copies[one], listed[one])}
+        result = CopiedGroups(faults=found.faults)
+        if is_final:
+            result.faults += [f"the source does not report topic '{one}'" for one in names - valid]
+        partitions = {
+            (name, index)
+            for commits in found.offsets.values()
+            for name, index in paced(commits)
+            if name in valid and index < len(listed[name].partitions)
+        }
+        ends = await (source.offsets(partitions) if is_final else self._ends(partitions))
+        if ends:
+            await context.groups.topic.ensure()
+        by_broker: dict[int | None, list[GroupCopy]] = defaultdict(list)
+        for group_id, commits in paced(found.offsets.items()):
+            for (name, _), (offset, _) in paced(commits.items()):
+                result.sums[group_id, name] += offset
+            offsets = [
+                OffsetCopy(*key, copies[key[0]].since_timestamp_ms, *commit, ends[key])
+                for key, commit in paced(commits.items())
+                if key in ends
+            ]
+            if offsets and (owner := context.groups.partition_of(group_id)) is not None:
+                group = GroupCopy(group_id, group_id in found.shares, offsets)
+                by_broker[owner.leader_id].append(group)
+        await asyncio.gather(*(self._send(link, *one, result) for one in by_broker.items()))
+        if not result.faults and not is_final:
+            await self._send_confirmation(valid - {name for name, _ in partitions - ends.keys()})
+        return result
+
+    async def _ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+        """The high watermarks of the copies whose leaders respond."""
+        ends, remote = {}, []
+        for key in paced(partitions):
+            local = self._context.replicas.maybe_partition(*key)
+            if local is not None and local.is_leader:
+                ends[key] = local.high_watermark
+            else:
+                remote.append(key)
+        for at in range(0, len(remote), PARTITIONS_MAX):
+            bounds = await self._context.remote_ends.ask(remote[at : at + PARTITIONS_MAX])
+            ends.update((key, end) for key, (_, end) in bounds.items())
+        return ends
+
+    async def _send(
+        self, link: MirrorLink, broker_id: int | None, groups: list[GroupCopy], result: CopiedGroups
+    ) -> None:
+        if broker_id is None:
+            result.faults.append("some groups have no coordinator here; run 'ottla doctor'")
+            return
+        try:
+            for part in in_parts(groups):
+                stored = await self._context.call(broker_id, _STORE, (link.name, part))
+                result.kept.update(stored["kept"])
+                result.faults += stored["faults"]
+        except ProtocolError as error:
+            result.faults.append(f"broker {broker_id} does not store them: {sentence(error)}")
+
+    async def _send_confirmation(self, topics: Collection[str]) -> None:
+        async def send(broker_id: int) -> None:
+            with contextlib.suppress(ProtocolError):  # its offsets then do not expire
+                await self._context.call(broker_id, _CONFIRM, [*topics], timeout_ms=1_000)
+
+        brokers = self._context.state.brokers
+        await asyncio.gather(*(send(i) for i, broker in brokers.items() if broker.active))
+
+    # ---- on the coordinator
+
+    async def _confirm(self, topics: Any) -> None:
+        self._context.groups.confirm_copies(topics)
+
+    async def _store(self, arguments: Any) -> Mapping[str, list[str]]:
+        link = self._context.link(arguments[0])
+        result: dict[str, list[str]] = {"kept": [], "faults": []}
+
+        async def store(group_id: str, is_share: bool, rows: list[Any]) -> None:
+            offsets = [OffsetCopy(*row) for row in rows]
+            try:
+                async with asyncio.timeout(STORE_SECONDS_MAX):
+                    if is_share:
+                        is_equal = await self._store_share(link, group_id, offsets)
+                    else:
+                        is_equal = await self._context.groups.copy_offsets(group_id, offsets)
+            except (ProtocolError, TimeoutError) as error:
+                result["faults"].append(f"group '{group_id}' is not stored: {sentence(error)}")
+            else:
+                if not is_equal:
+                    result["kept"].append(group_id)
+
+        await asyncio.gather(*(store(*one) for one in arguments[1]))
+        return result
+
+    async def _store_share(
+        self, link: MirrorLink, group_id: str, offsets: Sequence[OffsetCopy]
+    ) -> bool:
+        shares = self._context.share_groups.open()
+        wanted = {(one.topic, one.partition) for one in offsets}
+        states = await shares.read_states(group_id, lambda *key: key in wanted)
+        view = self._context.groups.topics_view()
+        changes, is_equal = {}, True
+        for one in offsets:
+            if view.mirror_periods.get(one.topic) != one.period:
+                raise ProtocolError(ErrorCode.NOT_COORDINATOR, "a mirrored topic has changed")
+            key = ShareKey(group_id, view.topics[one.topic][0], one.partition)
+            state = states.get(key, ShareState(0, None))
+            if (offset := one.capped(state.start_offset)) == state.start_offset:
+                continue
+            # A state with a leader epoch was delivered from. That may precede a reversal.
+            if state.leader_epoch is None or (
+                link.generation and offset > (state.start_offset or 0)
+            ):
+                changes[key] = offset
+            else:
+                is_equal = False
+        try:
+            if changes:
+                await shares.reset(group_id, changes)
+        except ProtocolError as error:
+            if error.code not in (ErrorCode.NON_EMPTY_GROUP, ErrorCode.GROUP_ID_NOT_FOUND):
+                raise
+            return False
+        return is_equal
+
+
+def in_parts(groups: Sequence[GroupCopy]) -> Iterator[list[GroupCopy]]:
+    """Each part fits one call. A large group spans several."""
+    part: list[GroupCopy] = []
+    count = length = 0
+    for group in groups:
+        for one in group.offsets:
+            is_next = not part or part[-1].group_id != group.group_id
+            is_full = count == OFFSETS_PER_CALL or length >= METADATA_LENGTH_PER_CALL
+            if is_full or (is_next and len(part) == GROUPS_PER_CALL):
+                yield part
+                part, count, length = [], 0, 0
+            if is_next or not part:
+                part.append(group._replace(offsets=[]))
+            part[-1].offsets.append(one)
+            count, length = count + 1, length + len(one.metadata)
+    if part:
+        yield part

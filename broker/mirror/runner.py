@@ -1,0 +1,324 @@
+"""Keeps everything but the records in step with a link's source. One broker runs all links.
+
+A round compares both sides, so a new runner needs nothing from its predecessor. Groups have their
+own rounds and connections: a failover needs recent offsets, however long the topics take.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Collection, Coroutine, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from broker.archive.restore_plan import Notes, listed
+from broker.mirror.clients import Movements, find_clients
+from broker.mirror.groups import CopiedGroups, GroupCopier
+from broker.mirror.rights import sync_rights
+from broker.mirror.source import Source, SourceError, lacks_right, read_topics
+from broker.mirror.topics import TopicPlan, TopicSync, mirroring, unreadable
+from controller.mirror_state import MirrorLink
+from ottla.client.cluster import Cluster
+from ottla.client.errors import ConnectionLostError, sentence
+from ottla.client.leaders import TopicPartition
+from ottla.client.log_ends import bounds_of
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import SourceClient
+from storage.time_slicing import run_coroutine
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+logger = logging.getLogger(__name__)
+
+TOPICS_INTERVAL_MS: Final = 3_000
+GROUPS_INTERVAL_MS: Final = 1_000
+ENDS_INTERVAL_MS: Final = 10_000
+REST_FACTOR: Final = 10
+REST_MS_MAX: Final = 30_000
+"""After two long rounds the runner rests REST_FACTOR times as long, up to this limit."""
+CHECK_SECONDS_MAX: Final = 20.0
+CLIENTS_SECONDS_MAX: Final = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    cluster_id: str
+    topics: dict[str, int]
+    """The number of partitions of each topic that the link copies."""
+    skipped: dict[str, str]
+    """Why it does not copy other selected topics."""
+    notes: list[str]
+
+
+async def check_source(context: MirrorContext, link: MirrorLink) -> Preview:
+    """What a link would do, even if it is not stored. Raises SourceError."""
+    with contextlib.closing(Source(link)) as source:
+        try:
+            async with asyncio.timeout(CHECK_SECONDS_MAX):
+                return await run_coroutine(_preview(context, link, source))
+        except TimeoutError:
+            reason = f"the source at {', '.join(link.bootstrap)} does not respond in time"
+            raise SourceError(ErrorCode.REQUEST_TIMED_OUT, reason) from None
+
+
+async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> Preview:
+    sync = TopicSync(context)
+    found = await sync.list_topics(link, source)
+    notes = await source.call(_check_brokers)
+    plan = await sync.plan(link, source, found)
+    names = sorted(
+        {one.name for one in plan.new} | mirroring(context, link.name).keys() & found.found.keys()
+    )
+    if forbidden := await source.call(unreadable, names):
+        notes.append(f"Records cannot be copied: {lacks_right('Read', listed(forbidden))}.")
+    if not found.found:
+        notes.append("The source has no topic on which the link's user has the right Describe.")
+    notes += plan.notes.sentences()
+    if link.syncs_rights:
+        try:
+            notes += (await sync_rights(context, link, source, is_trial=True)).sentences()
+        except ProtocolError as error:
+            notes.append(f"Rights cannot be copied: {sentence(error)}.")
+    counts = {name: len(found.found[name].partitions) for name in names}
+    return Preview(found.cluster_id, counts, plan.skipped, notes)
+
+
+def _check_brokers(cluster: Cluster) -> list[str]:
+    """A bootstrap address may work while the advertised ones do not."""
+    for address in cluster.brokers.values():
+        try:
+            cluster.open(address).close()
+        except ConnectionLostError as error:
+            return [f"At the source, {error}. Check its advertised.listeners."]
+    return []
+
+
+class Runners:
+    """The runners on this broker."""
+
+    def __init__(self, context: MirrorContext) -> None:
+        self._context = context
+        self._groups = GroupCopier(context)
+        self.running: dict[str, LinkRunner] = {}
+
+    def of(self, name: str) -> LinkRunner:
+        """Raises RESOURCE_NOT_FOUND, or NOT_CONTROLLER if this broker does not run the link yet."""
+        self._context.link(name)
+        if name not in self.running:
+            raise ProtocolError(ErrorCode.NOT_CONTROLLER, f"the mirror '{name}' is starting")
+        return self.running[name]
+
+    async def run(self, name: str) -> None:
+        runner = self.running[name] = LinkRunner(self._context, name, self._groups)
+        try:
+            await runner.run()
+        finally:
+            del self.running[name]
+
+
+class LinkRunner:
+    """The rounds of one link, and what the latest ones have found."""
+
+    def __init__(self, context: MirrorContext, name: str, copier: GroupCopier) -> None:
+        self._context = context
+        self._name = name
+        self._copier = copier
+        self._topics = TopicSync(context)
+        self._sources: dict[str, Source] = {}
+        self._is_closed = False
+        # From reading to writing, so that an older state never replaces a newer one.
+        self._topics_lock, self._groups_lock = asyncio.Lock(), asyncio.Lock()
+        self._plan = TopicPlan()
+        self._rights_notes = Notes()
+        self._faults: dict[str, str] = {}
+        self.groups = CopiedGroups()
+        self.groups_timestamp_ms: int | None = None
+        """The start of the latest round that copied all offsets."""
+        self._ends: Movements[TopicPartition] = Movements()
+        self._commits: Movements[tuple[str, str]] = Movements()
+        self._clients: tuple[SourceClient, ...] | None = None
+        self._search: asyncio.Task[None] | None = None
+
+    @property
+    def error(self) -> str | None:
+        """Why no topic can follow, such as an unreachable source."""
+        return self._faults.get("topics")
+
+    @property
+    def problems(self) -> list[str]:
+        if self.error is not None:
+            return [self.error]
+        return [f"{part} are not copied: {fault}" for part, fault in sorted(self._faults.items())]
+
+    @property
+    def skipped(self) -> dict[str, str]:
+        return self._plan.skipped
+
+    @property
+    def topic_errors(self) -> dict[str, str]:
+        return self._plan.errors
+
+    @property
+    def notes(self) -> list[str]:
+        return [*self._plan.notes.sentences(), *self._rights_notes.sentences(), *_kept(self.groups)]
+
+    async def run(self) -> None:
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._repeat(self._sync_topics, TOPICS_INTERVAL_MS))
+                tasks.create_task(self._repeat(self._sync_groups, GROUPS_INTERVAL_MS))
+                tasks.create_task(self._repeat(self._watch_ends, ENDS_INTERVAL_MS))
+        finally:
+            self._is_closed = True
+            if self._search is not None:
+                self._search.cancel()
+            for source in self._sources.values():
+                source.close()
+
+    async def final_sync(self, topics: Collection[str]) -> list[str]:
+        """Copy all but the records of mirroring topics that have caught up, and return notes.
+
+        Raises ProtocolError if anything is missing.
+        """
+        before = self._partition_counts(topics)
+        await run_coroutine(self._sync_topics())
+        faults = [
+            f"topic '{name}': {why}" for name, why in self.topic_errors.items() if name in topics
+        ]
+        if "rights" in self._faults and self._context.has_authorizer:
+            faults.append(f"rights are not copied: {self._faults['rights']}")
+        if self._partition_counts(topics) != before:
+            faults.append("a topic has just changed at the source; try again")
+        groups, link = CopiedGroups(), self._context.link(self._name)
+        if link.syncs_groups and not faults:
+            async with self._groups_lock:
+                groups = await run_coroutine(
+                    self._copier.copy(link, self._source("groups"), topics)
+                )
+            faults += [f"group offsets are not copied: {fault}" for fault in groups.faults]
+        if faults:
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, faults[0])
+        return [*self._rights_notes.sentences(), *_kept(groups)]
+
+    async def clients(self) -> tuple[SourceClient, ...] | None:
+        """None: unknown. If the search takes long, the result is that of the previous one."""
+        if self._search is None or self._search.done():
+            self._search = asyncio.create_task(self._find_clients())
+        await asyncio.wait([self._search], timeout=0 if self.error else CLIENTS_SECONDS_MAX)
+        return None if self.error else self._clients
+
+    async def _repeat(
+        self, step: Callable[[], Coroutine[Any, Any, None]], interval_ms: int
+    ) -> None:
+        context, took_ms = self._context, 0
+        while (link := context.state.mirror_links.get(self._name)) is not None:
+            started_ms = context.clock.now_ms()
+            if link.is_paused or link.is_promoted:
+                self._faults.clear()
+                self._plan = TopicPlan()
+            else:
+                with contextlib.suppress(ProtocolError):  # the step has reported it
+                    await run_coroutine(step())
+            previous_ms, took_ms = took_ms, context.clock.now_ms() - started_ms
+            rest_ms = 0 if self.error else min(previous_ms, took_ms) * REST_FACTOR
+            due_ms = context.clock.now_ms() + max(interval_ms, min(rest_ms, REST_MS_MAX))
+            while (left_ms := due_ms - context.clock.now_ms()) > 0:
+                if context.state.mirror_links.get(self._name) is not link:
+                    break
+                await context.changed(left_ms)
+
+    async def _sync_topics(self) -> None:
+        async with self._topics_lock:
+            link, source = self._context.link(self._name), self._source("topics")
+            with self._reported("topics"):
+                plan = await self._topics.sync(link, source)
+            for name in plan.skipped.keys() - self.skipped.keys():
+                logger.warning("mirror %s leaves out %r: %s", link.name, name, plan.skipped[name])
+            self._plan = plan
+            with contextlib.suppress(ProtocolError), self._reported("rights"):
+                self._rights_notes = (
+                    await sync_rights(self._context, link, source) if link.syncs_rights else Notes()
+                )
+
+    async def _sync_groups(self) -> None:
+        async with self._groups_lock:
+            link, clock = self._context.link(self._name), self._context.clock
+            timestamp_ms = clock.timestamp_ms()
+            with self._reported("group offsets"):
+                if not link.syncs_groups:
+                    self.groups = CopiedGroups()
+                    return
+                self.groups = await self._copier.copy(link, self._source("groups"))
+                self._commits.note(self.groups.sums, clock.now_ms())
+                if self.groups.faults:
+                    raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, self.groups.faults[0])
+            self.groups_timestamp_ms = timestamp_ms
+
+    async def _watch_ends(self) -> None:
+        names = self._topic_names()
+
+        def read(cluster: Cluster) -> None:
+            topics = read_topics(cluster, names).found.values()
+            logs, _ = bounds_of(cluster, [(t.name, p.index) for t in topics for p in t.partitions])
+            ends = {key: log.stop for key, log in logs.items()}
+            self._ends.note(ends, self._context.clock.now_ms())
+
+        await self._source("clients").call(read)
+
+    async def _find_clients(self) -> None:
+        clock = self._context.clock
+        try:
+            await self._watch_ends()
+            self._clients = await self._source("clients").call(
+                find_clients,
+                self._topic_names(),
+                grown=self._ends.recent(clock.now_ms()),
+                committed=self._commits.recent(clock.now_ms()),
+                timestamp_ms=clock.timestamp_ms(),
+            )
+        except ProtocolError:
+            self._clients = None
+
+    @contextlib.contextmanager
+    def _reported(self, part: str) -> Iterator[None]:
+        try:
+            yield
+        except ProtocolError as error:
+            if part not in self._faults:
+                logger.warning("mirror %s cannot copy %s: %s", self._name, part, sentence(error))
+            self._faults[part] = sentence(error)
+            raise
+        if self._faults.pop(part, None) is not None:
+            logger.info("mirror %s copies %s again", self._name, part)
+
+    def _source(self, purpose: str) -> Source:
+        if self._is_closed:
+            raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker runs the mirror")
+        link, source = self._context.link(self._name), self._sources.get(purpose)
+        if source is None or not source.fits(link):
+            if source is not None:
+                source.close()
+            source = self._sources[purpose] = Source(link)
+        return source
+
+    def _topic_names(self) -> set[str]:
+        state = self._context.state
+        return {state.topics[one.topic_id].name for one in state.topics_of_link(self._name)}
+
+    def _partition_counts(self, names: Collection[str]) -> dict[str, int]:
+        copies, topics = mirroring(self._context, self._name), self._context.state.topics
+        return {
+            name: len(topics[copies[name].topic_id].partitions) for name in copies.keys() & names
+        }
+
+
+def _kept(groups: CopiedGroups) -> list[str]:
+    if not groups.kept:
+        return []
+    return [
+        "These groups consume here, and keep offsets that differ from the source's: "
+        f"{listed(sorted(groups.kept))}. Delete a group here to have it follow the source again."
+    ]

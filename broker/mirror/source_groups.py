@@ -1,0 +1,153 @@
+"""Reads the groups of a source. All functions run in the thread of a `Source`.
+
+The broker that lists a group is its coordinator. A broker or a group that fails is reported, and
+the others are still read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Final, TypeAlias
+
+from broker.mirror.source import lacks_right, read_topics
+from ottla.client.cluster import Cluster
+from ottla.client.connection import Connection, Pending
+from ottla.client.errors import ClientError, check_code, protocol_error, sentence
+from ottla.client.leaders import TopicPartition
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.describe_share_group_offsets_request import (
+    DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequestGroup,
+)
+from ottla.protocol.messages.describe_share_group_offsets_response import (
+    DescribeShareGroupOffsetsResponse,
+)
+from ottla.protocol.messages.list_groups_request import ListGroupsRequest
+from ottla.protocol.messages.list_groups_response import ListedGroup, ListGroupsResponse
+from ottla.protocol.messages.offset_fetch_request import OffsetFetchRequest
+from ottla.protocol.messages.offset_fetch_response import OffsetFetchResponse
+
+Commits: TypeAlias = dict[TopicPartition, tuple[int, str]]
+"""Offsets with their metadata."""
+
+REQUESTS_IN_FLIGHT_MAX: Final = 32
+_OFFSETS_TOPIC: Final = "__consumer_offsets"
+_FETCH_WITH_STABLE: Final = 7
+
+
+@dataclass(slots=True)
+class SourceGroups:
+    offsets: dict[str, Commits] = field(default_factory=dict)
+    """By group id. A share group has its start offsets here."""
+    shares: set[str] = field(default_factory=set)
+    """The ids of the share groups."""
+    faults: list[str] = field(default_factory=list)
+    """Why some offsets may be missing."""
+
+
+def list_groups(
+    cluster: Cluster, faults: list[str]
+) -> Iterator[tuple[Connection, list[ListedGroup]]]:
+    """Yield each coordinator with its groups."""
+    before = _coordinators(cluster)
+    for broker_id in sorted(cluster.brokers):
+        try:
+            connection = cluster.connection(broker_id)
+            listed = connection.request(ApiKey.LIST_GROUPS, ListGroupsRequest(), ListGroupsResponse)
+            check_code(listed.error_code, f"a group of broker {broker_id}")
+        except (ClientError, ProtocolError) as error:
+            faults.append(f"at the source, {sentence(error)}")
+        else:
+            yield connection, listed.groups
+    # No broker lists a group that has no coordinator, and one that moves can escape both lists.
+    if None in before or before != _coordinators(cluster):
+        faults.append("some groups of the source have no coordinator at the moment")
+
+
+def read_groups(
+    cluster: Cluster,
+    is_wanted: Callable[[str], bool],
+    has_topic: Callable[[str], bool] = lambda name: True,
+    *,
+    require_stable: bool = False,
+) -> SourceGroups:
+    """With `require_stable`, an offset that an open transaction may change is a fault."""
+    found = SourceGroups()
+    for connection, listed in list_groups(cluster, found.faults):
+        wanted = [one for one in listed if is_wanted(one.group_id)]
+        found.shares.update(one.group_id for one in wanted if one.protocol_type == "share")
+        try:
+            for at in range(0, len(wanted), REQUESTS_IN_FLIGHT_MAX):
+                some = wanted[at : at + REQUESTS_IN_FLIGHT_MAX]
+                for group_id, pending in _send(connection, some, require_stable):
+                    _receive(connection, pending, group_id, has_topic, found)
+        except (ClientError, ProtocolError) as error:
+            connection.close()
+            found.faults.append(f"at the source, {sentence(error)}")
+    return found
+
+
+def _coordinators(cluster: Cluster) -> list[int | None]:
+    """Empty if the topic does not exist, or if the link's user may not describe it."""
+    # The source logs each request that names a forbidden topic.
+    names = [_OFFSETS_TOPIC] if _OFFSETS_TOPIC in cluster.topics else None
+    topic = read_topics(cluster, names).found.get(_OFFSETS_TOPIC)
+    return [] if topic is None else [one.leader_id for one in topic.partitions]
+
+
+def _send(
+    connection: Connection, groups: Sequence[ListedGroup], require_stable: bool
+) -> list[tuple[str, Pending]]:
+    require_stable &= connection.version_of(ApiKey.OFFSET_FETCH) >= _FETCH_WITH_STABLE
+    sent = []
+    for one in groups:
+        if one.protocol_type == "share":
+            asked = [DescribeShareGroupOffsetsRequestGroup(one.group_id, None)]
+            key = ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS
+            pending = connection.send(key, DescribeShareGroupOffsetsRequest(asked))
+        else:
+            request = OffsetFetchRequest(one.group_id, None, require_stable=require_stable)
+            pending = connection.send(ApiKey.OFFSET_FETCH, request)
+        sent.append((one.group_id, pending))
+    return sent
+
+
+def _receive(
+    connection: Connection,
+    pending: Pending,
+    group_id: str,
+    has_topic: Callable[[str], bool],
+    found: SourceGroups,
+) -> None:
+    if pending.key is ApiKey.OFFSET_FETCH:
+        response = connection.receive(pending, OffsetFetchResponse)
+        codes = {response.error_code}
+        rows = [
+            (topic.name, one.partition_index, one.committed_offset, one.metadata, one.error_code)
+            for topic in response.topics
+            for one in topic.partitions
+        ]
+    else:
+        groups = connection.receive(pending, DescribeShareGroupOffsetsResponse).groups
+        codes = {group.error_code for group in groups}
+        rows = [
+            (topic.topic_name, one.partition_index, one.start_offset, "", one.error_code)
+            for group in groups
+            for topic in group.topics
+            for one in topic.partitions
+        ]
+    for name, index, offset, metadata, code in rows:
+        if has_topic(name):
+            codes.add(code)
+            if offset >= 0 and not code:
+                found.offsets.setdefault(group_id, {})[name, index] = offset, metadata or ""
+    subject = f"group '{group_id}'"
+    for code in codes - {ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND}:
+        if code == ErrorCode.GROUP_AUTHORIZATION_FAILED:
+            found.faults.append(f"{lacks_right('Describe', subject)}, or use --exclude-group")
+        elif code == ErrorCode.UNSTABLE_OFFSET_COMMIT:
+            found.faults.append(f"an open transaction at the source has offsets of {subject}")
+        else:
+            found.faults.append(f"at the source, {sentence(protocol_error(code, subject))}")

@@ -1,0 +1,382 @@
+"""Creates the copies of a source's topics, and follows their partitions and settings.
+
+A copy is created together with its settings, and never if those cannot be read. The source's
+defaults count too: this cluster's must not delete a record sooner after the promotion.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Final
+
+from broker.archive.restore_plan import LEADER_EPOCH_MARGIN, Notes
+from broker.mirror.admin import Followed, NewMirror
+from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
+from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
+from controller.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
+from ottla.client.cluster import Cluster
+from ottla.client.configs import ResourceKind
+from ottla.client.errors import protocol_error, sentence
+from ottla.client.model import TopicDescription
+from ottla.core.acls import Operation
+from ottla.core.errors import ErrorCode
+from ottla.core.identifiers import NIL_UUID
+from ottla.core.topic_configs import (
+    DELETION_PROTECTION,
+    TOPIC_CONFIGS,
+    effective_topic_configs,
+    is_tiered,
+    topic_config_fault,
+    topic_defaults,
+)
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.describe_configs_request import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+)
+from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
+from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
+from ottla.protocol.messages.metadata_response import MetadataResponse
+from storage.time_slicing import paced
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+MISSING_MS_MIN: Final = 10_000
+"""A broker of the source may lack a topic for this long, because its metadata is behind."""
+_TOPICS_PER_REQUEST: Final = 200
+_OWN_SETTING: Final = 1
+_METADATA_WITH_RIGHTS: Final = 8
+_RETENTION: Final = ("retention.ms", "retention.bytes")
+_ALWAYS_SET: Final = ("cleanup.policy", *_RETENTION)
+"""So that a later change of this cluster's defaults cannot delete records."""
+_TIMESTAMP_BOUNDS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
+_FORMER_TIMESTAMP_BOUND: Final = "message.timestamp.difference.max.ms"
+_SET_IF_DIFFERENT: Final = (
+    *("delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"),
+    *("max.message.bytes", "message.timestamp.type", *_TIMESTAMP_BOUNDS),
+)
+_SET_AT_FIRST: Final = ("flush.messages", "flush.ms", DELETION_PROTECTION)
+"""They protect records. Afterwards they belong to this cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class SourceSettings:
+    """The values that apply to a topic at the source, and the names of its own settings."""
+
+    values: Mapping[str, str]
+    own: Collection[str] = ()
+
+
+@dataclass(slots=True)
+class TopicPlan:
+    """What one round changes. Texts are reasons, by topic name."""
+
+    new: list[NewMirror] = field(default_factory=list)
+    followed: dict[str, Followed] = field(default_factory=dict)
+    skipped: dict[str, str] = field(default_factory=dict)
+    """Selected topics that have no copy."""
+    errors: dict[str, str] = field(default_factory=dict)
+    """Copies that cannot follow at present."""
+    notes: Notes = field(default_factory=Notes)
+
+
+def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescription) -> bool:
+    if topic.internal or topic.name in INTERNAL_TOPICS or topic.name == context.audit_topic:
+        return False
+    if topic.name == context.schemas_topic:
+        return link.syncs_schemas and replace(link, topics=()).selects_topic(topic.name)
+    return link.selects_topic(topic.name)
+
+
+def mirroring(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
+    """The topics that a link follows at present, by name."""
+    state = context.state
+    return {
+        state.topics[one.topic_id].name: one
+        for one in state.topics_of_link(link_name)
+        if one.state is MirrorState.MIRRORING
+    }
+
+
+def is_recreated(copy: MirroredTopic, topic: TopicDescription) -> bool:
+    return len({copy.source_topic_id, topic.topic_id} - {b"", NIL_UUID}) > 1
+
+
+def local_defaults(context: MirrorContext) -> dict[str, str]:
+    dynamic = topic_defaults(context.state.dynamic_broker_configs(context.node_id))
+    return effective_topic_configs(dynamic, context.topic_defaults)
+
+
+def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSettings | str]:
+    """The settings of each topic, or why they cannot be read."""
+    found: dict[str, SourceSettings | str] = dict.fromkeys(
+        names, "the source does not report its cleanup.policy"
+    )
+    for at in range(0, len(names), _TOPICS_PER_REQUEST):
+        some = names[at : at + _TOPICS_PER_REQUEST]
+        resources = [DescribeConfigsResource(ResourceKind.TOPIC, name, None) for name in some]
+        request = DescribeConfigsRequest(resources)
+        for one in cluster.ask(ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse).results:
+            name = one.resource_name
+            values = {each.name: each.value for each in one.configs if each.value is not None}
+            if one.error_code:
+                found[name] = _reason(one.error_code, name, "DescribeConfigs")
+            elif "cleanup.policy" in values:
+                own = {each.name for each in one.configs if each.config_source == _OWN_SETTING}
+                found[name] = SourceSettings(values, own & values.keys())
+    return found
+
+
+def unreadable(cluster: Cluster, names: Sequence[str]) -> list[str]:
+    """The topics on which the link's user lacks the right Read, if the source reports that."""
+    if cluster.control().version_of(ApiKey.METADATA) < _METADATA_WITH_RIGHTS:
+        return []
+    request = MetadataRequest(
+        [MetadataRequestTopic(name=name) for name in names],
+        allow_auto_topic_creation=False,
+        include_topic_authorized_operations=True,
+    )
+    return [
+        one.name or ""
+        for one in cluster.ask(ApiKey.METADATA, request, MetadataResponse).topics
+        if (rights := one.topic_authorized_operations) > 0 and not rights >> Operation.READ & 1
+    ]
+
+
+def followed_settings(
+    name: str, source: SourceSettings, defaults: Mapping[str, str], notes: Notes
+) -> dict[str, str]:
+    """The settings of a copy that its link owns. `defaults` are this cluster's."""
+    values = dict(source.values)
+    if (bound := values.pop(_FORMER_TIMESTAMP_BOUND, None)) is not None:  # before KIP-937
+        values = dict.fromkeys(_TIMESTAMP_BOUNDS, bound) | values
+    for key in _RETENTION:  # Kafka reads every negative number as "no limit"
+        if topic_config_fault(key, values.get(key, "")):
+            values[key] = "-1"
+    differing = [key for key in _SET_IF_DIFFERENT if values.get(key) != defaults[key]]
+    settings = {}
+    for key in sorted(filter(is_followed, values.keys() & {*source.own, *_ALWAYS_SET, *differing})):
+        # With an unknown policy, the controller must refuse the topic.
+        if key in _ALWAYS_SET or topic_config_fault(key, values[key]) is None:
+            settings[key] = TOPIC_CONFIGS[key].canonical(values[key])
+        else:
+            notes.add(
+                f"Ottla lacks the setting {key}, or its value, and leaves it out: {{}}.", name
+            )
+    return settings
+
+
+def new_mirror(
+    topic: TopicDescription,
+    source: SourceSettings,
+    *,
+    replication_factor: int,
+    defaults: Mapping[str, str],
+    notes: Notes,
+) -> NewMirror:
+    configs = followed_settings(topic.name, source, defaults, notes)
+    for key in _SET_AT_FIRST:
+        if key in source.own and topic_config_fault(key, source.values[key]) is None:
+            configs[key] = TOPIC_CONFIGS[key].canonical(source.values[key])
+    text = source.values.get(MIN_INSYNC_REPLICAS, "")
+    min_isr = int(text) if text.isdecimal() else 1
+    if replication_factor < _replication_factor(topic):  # one replica must be able to stop
+        min_isr = min(min_isr, replication_factor - 1)
+    if min_isr > int(defaults[MIN_INSYNC_REPLICAS]):
+        configs[MIN_INSYNC_REPLICAS] = str(min_isr)
+    return NewMirror(
+        name=topic.name,
+        source_topic_id=b"" if topic.topic_id == NIL_UUID else topic.topic_id,
+        partition_count=len(topic.partitions),
+        replication_factor=replication_factor,
+        configs=configs,
+        leader_epoch=_first_leader_epoch(topic),
+    )
+
+
+async def new_mirrors(
+    context: MirrorContext, link: MirrorLink, source: Source, names: Sequence[str]
+) -> list[NewMirror]:
+    """Plan new copies, even if their names are taken. Raises SourceError."""
+    listed, settings = await source.topics(names), await source.call(read_settings, names)
+    defaults, planned = local_defaults(context), []
+    for name in names:
+        topic, found = listed.found.get(name), settings[name]
+        if topic is None or isinstance(found, str):
+            reason = _why_absent(listed, name) if topic is None else found
+            raise SourceError(ErrorCode.INVALID_REQUEST, f"'{name}' cannot be copied: {reason}")
+        factor = _factor_here(context, link, topic)
+        planned.append(
+            new_mirror(topic, found, replication_factor=factor, defaults=defaults, notes=Notes())
+        )
+    return planned
+
+
+class TopicSync:
+    """The topics of one link. Methods raise ProtocolError, and pause inside `run_coroutine`."""
+
+    def __init__(self, context: MirrorContext) -> None:
+        self._context = context
+        self._missing_since_ms: dict[str, int] = {}
+
+    async def sync(self, link: MirrorLink, source: Source) -> TopicPlan:
+        """Plan one round, and apply it."""
+        admin, copies = self._context.admin, mirroring(self._context, link.name)
+        listed = await self.list_topics(link, source)
+        if stopped := self._to_stop(copies, listed):
+            await admin.change_topics(stopped)
+        plan = await self.plan(link, source, listed)
+        # Consumers need the schemas to read the records.
+        schemas = [one for one in plan.new if one.name == self._context.schemas_topic]
+        for some in (schemas, [one for one in plan.new if one not in schemas]):
+            for name, error in (await admin.create_topics(link.name, some)).items():
+                plan.skipped[name] = sentence(error)
+        refused = await admin.follow([*plan.followed.values()])
+        for name, one in plan.followed.items():
+            if one.topic_id in refused:
+                plan.errors[name] = sentence(refused[one.topic_id])
+        return plan
+
+    async def list_topics(self, link: MirrorLink, source: Source) -> SourceTopics:
+        """Only a request by name distinguishes a deleted topic from a forbidden one."""
+        listed = await source.topics()
+        named = {one for one in link.topics if {*one}.isdisjoint("*?[") and link.selects_topic(one)}
+        if absent := named.union(mirroring(self._context, link.name)) - listed.found.keys():
+            more = await source.topics(absent)
+            listed.found.update(more.found)
+            listed.errors.update(more.errors)
+        return listed
+
+    async def plan(self, link: MirrorLink, source: Source, listed: SourceTopics) -> TopicPlan:
+        context, plan = self._context, TopicPlan()
+        copies, wanted = mirroring(context, link.name), []
+        for name, code in listed.errors.items():
+            if name in copies:
+                plan.errors[name] = _why_absent(listed, name)
+            elif name in context.state.topic_ids or not link.selects_topic(name):
+                continue
+            elif code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                plan.notes.add("The source does not have these topics yet: {}.", name)
+            else:
+                plan.skipped[name] = _why_absent(listed, name)
+        for name, topic in paced(listed.found.items()):
+            if name not in copies and not is_selected(context, link, topic):
+                continue
+            if name in copies or name not in context.state.topic_ids:
+                wanted.append(name)
+            elif reason := self._why_taken(link, name):
+                plan.skipped[name] = reason
+        defaults = local_defaults(context)
+        for at in range(0, len(wanted), _TOPICS_PER_REQUEST):
+            some = wanted[at : at + _TOPICS_PER_REQUEST]
+            settings = await source.call(read_settings, some)
+            for name in paced(some):
+                if isinstance(found := settings[name], str):
+                    (plan.errors if name in copies else plan.skipped)[name] = found
+                self._plan_topic(plan, link, listed.found[name], found, copies.get(name), defaults)
+        return plan
+
+    def _plan_topic(
+        self,
+        plan: TopicPlan,
+        link: MirrorLink,
+        topic: TopicDescription,
+        settings: SourceSettings | str,
+        copy: MirroredTopic | None,
+        defaults: Mapping[str, str],
+    ) -> None:
+        state, name, notes = self._context.state, topic.name, plan.notes
+        own = state.configs.get((TOPIC, name), {})
+        if copy is None:
+            if isinstance(settings, str):
+                return
+            factor = _factor_here(self._context, link, topic)
+            plan.new.append(
+                new_mirror(
+                    topic, settings, replication_factor=factor, defaults=defaults, notes=notes
+                )
+            )
+        else:
+            if (local := state.topics.get(copy.topic_id)) is None or is_recreated(copy, topic):
+                return
+            factor = len(local.partitions[0].replicas)
+            configs = present = {key: value for key, value in own.items() if is_followed(key)}
+            if not isinstance(settings, str):
+                configs = followed_settings(name, settings, defaults, notes)
+            has_grown = len(topic.partitions) > len(local.partitions)
+            if has_grown or configs != present:
+                plan.followed[name] = Followed(
+                    copy.topic_id,
+                    partition_count=len(topic.partitions) if has_grown else 0,
+                    configs=None if configs == present else configs,
+                    leader_epoch=_first_leader_epoch(topic),
+                )
+        if factor < _replication_factor(topic):
+            notes.add(f"The replication factor is {factor}, lower than at the source: {{}}.", name)
+        if not isinstance(settings, str) and is_tiered(settings.values) and not is_tiered(own):
+            notes.add(
+                "These topics are tiered at the source. Here all their records are on the brokers' "
+                "disks, unless you set remote.storage.enable: {}.",
+                name,
+            )
+
+    def _why_taken(self, link: MirrorLink, name: str) -> str | None:
+        state = self._context.state
+        copy = state.mirrored_topics.get(state.topic_ids[name])
+        if copy is not None and copy.link == link.name:
+            return None
+        if name == self._context.schemas_topic:
+            return (
+                "this cluster's registry has its own schemas, whose ids may mean other schemas at "
+                f"the source; delete topic '{name}' here, or use --no-schemas"
+            )
+        owner = "this cluster has" if copy is None else f"the mirror '{copy.link}' has"
+        return f"{owner} a topic of that name; delete it here, or use --exclude-topic"
+
+    def _to_stop(
+        self, copies: Mapping[str, MirroredTopic], listed: SourceTopics
+    ) -> list[MirroredTopic]:
+        now_ms, stopped = self._context.clock.now_ms(), []
+        self._missing_since_ms = {
+            name: self._missing_since_ms.get(name, now_ms)
+            for name, code in listed.errors.items()
+            if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and name in copies
+        }
+        for name, copy in copies.items():
+            if name in listed.found and is_recreated(copy, listed.found[name]):
+                reason = "the topic was deleted and recreated at the source"
+            elif now_ms - self._missing_since_ms.get(name, now_ms) >= MISSING_MS_MIN:
+                reason = "the topic was deleted at the source"
+            else:
+                continue
+            stopped.append(replace(copy, state=MirrorState.STOPPED, reason=reason))
+        return stopped
+
+
+def _replication_factor(topic: TopicDescription) -> int:
+    """A partition that is moving has more replicas."""
+    return min((len(one.replicas) for one in topic.partitions), default=1)
+
+
+def _factor_here(context: MirrorContext, link: MirrorLink, topic: TopicDescription) -> int:
+    """Brokers that are down count: an outage must not leave a topic with fewer replicas."""
+    fitted = min(_replication_factor(topic), len(context.state.brokers))
+    return link.replication_factor or max(fitted, context.default_replication_factor)
+
+
+def _first_leader_epoch(topic: TopicDescription) -> int:
+    return max([0, *(one.leader_epoch for one in topic.partitions)]) + LEADER_EPOCH_MARGIN
+
+
+def _why_absent(listed: SourceTopics, name: str) -> str:
+    return _reason(listed.errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION), name, "Describe")
+
+
+def _reason(code: int, name: str, operation: str) -> str:
+    if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+        return lacks_right(operation, f"topic '{name}'")
+    if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        return "the source does not have the topic"
+    return sentence(protocol_error(code, f"at the source, topic '{name}'"))
