@@ -83,6 +83,8 @@ class LogConfig:
     roll_bytes: int = NEVER
     """The active segment ends once it has this size. Unlike `segment_bytes`, this limits neither a
     batch nor the segments that compaction makes. Users cannot set it."""
+    is_mirrored: bool = False
+    """Whether only a mirror may append. Users cannot set it."""
     codec: Compression | None = field(init=False, compare=False)
     """The codec that `compression_type` names; None keeps the producer's codec."""
     compacts: bool = field(init=False, compare=False)

@@ -17,7 +17,8 @@ A snapshot, big endian::
     | decided count uint32 | { first offset int64 | marker offset int64 }
 
 The HTTP API derives a producer id from each idempotency key, so there can be one for every request.
-These ids begin at DERIVED_ID_MIN. A log remembers only the DERIVED_KEPT that appended last.
+These ids begin at DERIVED_ID_MIN. A mirror copies years of producers in minutes, with ids from
+MIRRORED_ID_MIN on. Of both kinds, a log remembers only the DERIVED_KEPT that appended last.
 
 Departure from Kafka: a producer expires by the time at which this broker last saw it, and not by
 the timestamps of its records. Those may be old when a producer replays old data.
@@ -36,7 +37,8 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader
 
 BATCHES_KEPT = 5
-DERIVED_ID_MIN = 1 << 62  # controllers allocate ids from 0 on
+MIRRORED_ID_MIN = 1 << 48  # controllers allocate ids from 0 on
+DERIVED_ID_MIN = 1 << 62
 DERIVED_KEPT = 10_000
 _SEQUENCE_MAX = 2**31 - 1
 _EPOCH_MAX = 2**15 - 1
@@ -228,7 +230,7 @@ class ProducerState:
         if header.is_transactional and producer.transaction_first_offset is None:
             producer.transaction_first_offset = header.base_offset
             self._open[header.producer_id] = header.base_offset
-        if header.producer_id >= DERIVED_ID_MIN:
+        if header.producer_id >= MIRRORED_ID_MIN:
             self._note_derived(header.producer_id)
 
     def _note_derived(self, producer_id: int) -> None:
@@ -274,6 +276,10 @@ class ProducerState:
         while decided and decided[-1][0] > first_offset:
             decided.pop()
         decided.append((first_offset, marker_offset))
+
+    def open_producers(self) -> dict[int, Producer]:
+        """Return the producers that have an open transaction, by id."""
+        return {producer_id: self._producers[producer_id] for producer_id in self._open}
 
     def first_open_offset(self) -> int | None:
         """Return the first offset of the oldest open transaction, or None if there is none."""
@@ -382,7 +388,7 @@ class ProducerState:
         derived = [
             (producer.batches[-1].last_offset, producer_id)
             for producer_id, producer in state._producers.items()
-            if producer_id >= DERIVED_ID_MIN and producer.batches
+            if producer_id >= MIRRORED_ID_MIN and producer.batches
         ]
         state._derived = OrderedDict((producer_id, None) for _, producer_id in sorted(derived))
         (decided_count,) = _COUNT.unpack_from(data, position)

@@ -298,6 +298,8 @@ class AssignedPartitions:
         config = LogConfig.from_topic_configs({**self._settings.topic_defaults, **dynamic, **own})
         if topic.internal and config.compacts:
             config = replace(config, roll_bytes=COORDINATOR_ROLL_BYTES)
+        if state.is_mirrored(topic.topic_id):  # its start follows the source's
+            config = replace(config, is_mirrored=True, retention_ms=None, retention_bytes=None)
         self._log_configs[topic.topic_id] = config
         return config
 

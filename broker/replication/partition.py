@@ -104,6 +104,8 @@ class Partition(Replica):
                 f"{machine.min_insync_replicas}",
             )
         log = self.usable_log
+        if log.config.is_mirrored:  # the handlers refuse first, unless the metadata just changed
+            raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{self.topic} is mirrored")
         clock = self.host.clock
         try:
             result = log.append_as_leader(

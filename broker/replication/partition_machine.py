@@ -299,6 +299,18 @@ class PartitionMachine:
         self._maybe_advance(effects, now_ms)
         return effects
 
+    def on_begun_at(self, offset: int, now_ms: int) -> Sequence[Effect]:
+        """The leader's empty log begins at `offset`. No record lies below, so no replica lacks one.
+
+        All followers must subscribe again.
+        """
+        self.log_end_offset = self.counted_end = offset
+        self.high_watermark = self.epoch_start_offset = offset
+        for follower in self.followers.values():
+            follower.leader_appended(offset, now_ms)
+            follower.forget_position()
+        return (HighWatermarkMoved(offset),)
+
     def on_unwritten_dropped(self) -> Sequence[Effect]:
         """Fail the waiters of the batches above `log_end_offset`, which the disk refused.
 

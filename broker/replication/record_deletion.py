@@ -57,17 +57,24 @@ def delete_before(partition: Replica, offset: int) -> asyncio.Future[None]:
     The offset never moves back. Raises like `check_deletion`. The future fails with
     NOT_LEADER_OR_FOLLOWER if the leader epoch changes; cancel it to stop waiting.
     """
-    offset, log = check_deletion(partition, offset), partition.usable_log
+    offset = check_deletion(partition, offset)
+    advance_start(partition, offset, "DeleteRecords")
+    return partition.wait_deleted(offset)
+
+
+def advance_start(partition: Replica, offset: int, reason: str) -> None:
+    """Advance a leader's log start offset to `offset`, which is at most the high watermark."""
+    log = partition.usable_log
     if offset > log.log_start_offset:
         logger.info(
-            "%s-%d: deleting offsets %d to %d: DeleteRecords",
+            "%s-%d: deleting offsets %d to %d: %s",
             partition.topic,
             partition.index,
             log.log_start_offset,
             offset - 1,
+            reason,
         )
     log.advance_log_start(offset)
     partition.host.save_log_start(partition)
     partition.feed.state_changed()
     partition.wake_fetchers()  # a tiered topic's start can move even if the local one does not
-    return partition.wait_deleted(offset)

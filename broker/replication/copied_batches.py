@@ -1,0 +1,81 @@
+"""How the leader of a mirrored partition changes its log. broker/mirror decides what it appends.
+
+The batches keep the offsets of another cluster, and none of the topic's rules for producers apply.
+Followers replicate them like any others. All functions raise like `Replica.check_leader`.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from ottla.core.checks import check
+from ottla.core.clock import client_timestamp_ms
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.record.batch import patch_offset_and_epoch
+from ottla.record.control import end_transaction_batch
+
+if TYPE_CHECKING:
+    from broker.replication.replica import Replica
+
+logger = logging.getLogger(__name__)
+
+
+def append_copied(partition: Replica, batches: bytearray, record_count: int) -> None:
+    """Append batches that have this leader's epoch and continue its log without a gap.
+
+    The log keeps `batches`. Also raises the errors of `Log.append_as_follower`.
+    """
+    partition.check_leader(-1)
+    log, view = partition.usable_log, memoryview(batches)
+    base_offset = log.log_end_offset
+    try:
+        log.append_as_follower(view)
+    except ProtocolError as error:
+        log.begin_epoch(partition.leader_epoch, log.log_end_offset)  # an empty one was forgotten
+        partition.written()  # the disk may have accepted the first batches
+        partition.note_failure(error)
+        raise
+    partition.traffic.bytes_in += len(view)
+    partition.traffic.records_in += record_count
+    partition.feed.appended(base_offset, log.log_end_offset, view)
+    partition.feed.recent.clear()  # a copied marker may abort records from before the mirror
+    if partition.flush_due:
+        partition.request_flush()
+    if not log.directory.writer.is_running:
+        partition.written()
+
+
+def begin_at(partition: Replica, offset: int) -> None:
+    """Let a log that never had a record begin at `offset`. Its followers subscribe again."""
+    partition.check_leader(-1)
+    log = partition.usable_log
+    check(log.log_end_offset == 0, "only a new log may skip offsets", partition=partition)
+    logger.info(
+        "%s-%d begins at offset %d, like its source", partition.topic, partition.index, offset
+    )
+    try:
+        log.reset_to(offset)
+    except ProtocolError as error:
+        partition.note_failure(error)
+        raise
+    log.begin_epoch(partition.leader_epoch, offset)
+    partition.feed.cancel_all(ErrorCode.OFFSET_OUT_OF_RANGE)
+    partition.run(partition.machine.on_begun_at(offset, partition.host.clock.now_ms()))
+    partition.host.save_log_start(partition)
+
+
+def abort_open_transactions(partition: Replica) -> int:
+    """Append an ABORT marker for each open transaction, and return how many there were."""
+    partition.check_leader(-1)
+    log, markers = partition.usable_log, bytearray()
+    timestamp_ms, opened = client_timestamp_ms(partition.host.clock), log.producers.open_producers()
+    for offset, (producer_id, producer) in enumerate(opened.items(), log.log_end_offset):
+        marker = end_transaction_batch(
+            producer_id, producer.producer_epoch, 0, is_commit=False, timestamp_ms=timestamp_ms
+        )
+        patch_offset_and_epoch(marker, 0, base_offset=offset, leader_epoch=partition.leader_epoch)
+        markers += marker
+    if markers:
+        append_copied(partition, markers, len(opened))
+    return len(opened)
