@@ -1,0 +1,172 @@
+"""Turns a source's batches into those of the copy, without decompressing them. Pure.
+
+- Each batch gets the local leader epoch.
+- Each producer id is renumbered. Otherwise the log would take the first batches of a local producer
+  with the same id for retries, and acknowledge them without an append.
+- An empty batch fills each gap. Storage expects gaps only in compacted topics, but a source also
+  has them if it was compacted in the past.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+from dataclasses import dataclass, field
+from itertools import islice
+from struct import Struct
+from typing import Final
+
+from crc32c import crc32c
+
+from ottla.core.errors import DecodeError
+from ottla.record.batch import (
+    ATTRIBUTES_POSITION,
+    CRC_POSITION,
+    HEADER_SIZE,
+    MAGIC_POSITION,
+    BatchHeader,
+    crc_matches,
+    patch_offset_and_epoch,
+    read_header,
+)
+from ottla.record.build import empty_batch
+from ottla.record.compression import Buffer
+from storage.indexes import RELATIVE_OFFSET_MAX
+from storage.producers import DERIVED_ID_MIN, MIRRORED_ID_MIN
+
+PIECE_BYTES: Final = 1 << 20
+PIECE_BATCHES_MAX: Final = 256
+"""With PIECE_BYTES, this bounds the work in one turn of the event loop."""
+BATCH_BYTES_MAX: Final = 100 << 20
+"""Followers accept no larger batch. `max.message.bytes` does not apply to a copy."""
+GAP_MAX: Final = 1 << 40
+"""A gap needs a segment for each 2**31 offsets."""
+_PRODUCER_ID_POSITION: Final = 43
+_PRODUCER_ID: Final = Struct(">q")
+_CRC: Final = Struct(">I")
+
+
+class CannotCopy(Exception):
+    """No retry helps, so the topic stops. The message is the reason for the operator."""
+
+
+@dataclass(slots=True)
+class Piece:
+    """The batches of one append."""
+
+    end_offset: int
+    batches: bytearray = field(default_factory=bytearray)
+    source_bytes: int = 0
+    """How much of the source's data this piece has consumed."""
+    source_leader_epoch: int = -1
+    """That of the last batch."""
+    record_count: int = 0
+
+
+def renumber(producer_id: int) -> int:
+    """The id of a source's producer in the copy. No two ids have the same result.
+
+    Each link of a chain adds MIRRORED_ID_MIN. The ids of restores and of HTTP idempotency keys
+    stay, since no controller allocates them.
+    """
+    if 0 <= producer_id < DERIVED_ID_MIN:
+        return (producer_id + MIRRORED_ID_MIN) % DERIVED_ID_MIN
+    return producer_id
+
+
+def whole_batches(data: Buffer) -> Iterator[tuple[int, BatchHeader]]:
+    """Yield (position, header). A response may end inside a batch (KIP-74). Raises DecodeError."""
+    position, size = 0, len(data)
+    while size - position >= HEADER_SIZE:
+        header = read_header(data, position)
+        if header.size > size - position:
+            return
+        yield position, header
+        position += header.size
+
+
+def first_offset(data: Buffer) -> int | None:
+    """The base offset of the first whole batch. Raises CannotCopy and DecodeError."""
+    if len(data) > MAGIC_POSITION and data[MAGIC_POSITION] < 2:
+        raise CannotCopy(
+            f"offset {int.from_bytes(data[:8])} has a message format from before Kafka 0.11, which "
+            "Ottla does not store. Exclude the topic, or copy it anew when the source has deleted "
+            "these records"
+        )
+    return next((header.base_offset for _, header in whole_batches(data)), None)
+
+
+def fill_gap(base_offset: int, end_offset: int, leader_epoch: int) -> bytearray:
+    """Empty batches for [base_offset, end_offset). Raises CannotCopy."""
+    if end_offset - base_offset > GAP_MAX:
+        raise CannotCopy(
+            f"the source skips from offset {base_offset} to {end_offset}. Check its log for damage"
+        )
+    return bytearray().join(
+        empty_batch(offset, min(offset + RELATIVE_OFFSET_MAX, end_offset) - 1, leader_epoch)
+        for offset in range(base_offset, end_offset, RELATIVE_OFFSET_MAX)
+    )
+
+
+def next_piece(
+    data: memoryview, offset: int, *, source_end: int, leader_epoch: int, open_ids: Container[int]
+) -> Piece:
+    """Convert the first batches of `data` for a log that ends at `offset`.
+
+    `source_end` is the source's high watermark. `open_ids` are the producers with an open
+    transaction in the log. A piece ends before a bad batch. If that is the first one, this raises
+    DecodeError or CannotCopy.
+    """
+    piece = Piece(offset)
+    try:
+        for position, header in islice(whole_batches(data), PIECE_BATCHES_MAX):
+            if position >= PIECE_BYTES or header.next_offset > source_end:
+                break
+            if header.last_offset_delta < 0 or not crc_matches(data, position, header):
+                raise DecodeError(f"the batch at offset {header.base_offset} has a wrong CRC")
+            if header.next_offset > offset or piece.batches:
+                _add(piece, data[position : position + header.size], header, leader_epoch, open_ids)
+            piece.source_bytes = position + header.size
+    except (DecodeError, CannotCopy):
+        if not piece.batches:
+            raise
+    return piece
+
+
+def _add(
+    piece: Piece,
+    batch: memoryview,
+    header: BatchHeader,
+    leader_epoch: int,
+    open_ids: Container[int],
+) -> None:
+    out, base_offset = piece.batches, header.base_offset
+    if header.size > BATCH_BYTES_MAX:
+        raise CannotCopy(
+            f"the batch at offset {base_offset} has {header.size:,} bytes, and Ottla replicates at "
+            f"most {BATCH_BYTES_MAX:,}. Exclude the topic"
+        )
+    if base_offset < piece.end_offset:
+        if header.record_count or header.next_offset <= piece.end_offset:
+            raise DecodeError(f"the batch at offset {base_offset} overlaps the one before it")
+        out += fill_gap(piece.end_offset, header.next_offset, leader_epoch)
+    else:
+        if base_offset > piece.end_offset:
+            out += fill_gap(piece.end_offset, base_offset, leader_epoch)
+        start = len(out)
+        out += batch
+        patch_offset_and_epoch(out, start, base_offset=base_offset, leader_epoch=leader_epoch)
+        if header.producer_id >= 0:
+            _PRODUCER_ID.pack_into(out, start + _PRODUCER_ID_POSITION, _local_id(header, open_ids))
+            crc = crc32c(memoryview(out)[start + ATTRIBUTES_POSITION :])
+            _CRC.pack_into(out, start + CRC_POSITION, crc)
+    piece.end_offset, piece.source_leader_epoch = header.next_offset, header.leader_epoch
+    piece.record_count += header.record_count
+
+
+def _local_id(header: BatchHeader, open_ids: Container[int]) -> int:
+    """After a reversal, the markers of the other side's failover end this cluster's own
+    transactions."""
+    own_id = header.producer_id - MIRRORED_ID_MIN
+    if 0 <= own_id < MIRRORED_ID_MIN and header.is_control and own_id in open_ids:
+        return own_id
+    return renumber(header.producer_id)

@@ -1,0 +1,176 @@
+"""Copies the mirrored partitions that this broker leads, for all links."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from broker.control.commands import ask
+from broker.mirror.partition_copy import MISSED_DELETIONS, CopyReport, PartitionCopy
+from broker.mirror.routing import Router
+from broker.mirror.source import Source
+from broker.replication.record_deletion import advance_start, needs_floor
+from broker.replication.throttle import UNLIMITED
+from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
+from ottla.core.errors import ProtocolError
+from storage.time_slicing import for_each
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+    from broker.replication.partition import Partition
+    from ottla.core.identifiers import Uuid
+
+logger = logging.getLogger(__name__)
+
+TICK_MS: Final = 250
+_SETTLE_MS: Final = 50
+_COMMAND_MS_MAX: Final = 5_000
+
+
+class Copier:
+    """Follows the metadata and the leaderships. It stores why a topic stops, and lets the start of
+    each copy follow the source's."""
+
+    def __init__(
+        self, context: MirrorContext, open_source: Callable[[MirrorLink], Source] = Source
+    ) -> None:
+        self._context = context
+        self._open_source = open_source
+        self._copies: dict[Partition, tuple[PartitionCopy, MirroredTopic]] = {}
+        self._routers: dict[str, tuple[Router, asyncio.Task[None]]] = {}
+        self._earlier_bytes: Counter[str] = Counter()
+        self._has_changed = asyncio.Event()
+        context.replicas.add_leadership_listener(lambda _: self._has_changed.set())
+
+    def reports(self, link: str) -> list[CopyReport]:
+        """One for each partition that this broker leads, unless its topic is promoted."""
+        return [copy.report() for copy in self._of_link(link) if copy.partition.is_leader]
+
+    def copied_bytes(self, link: str) -> int:
+        """What this process has appended as a leader."""
+        return self._earlier_bytes[link] + sum(copy.copied_bytes for copy in self._of_link(link))
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        unsubscribe = self._context.metadata.subscribe(lambda _: self._has_changed.set())
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._tick())
+                while True:
+                    self._has_changed.clear()
+                    await for_each(
+                        {*self._copies, *self._context.replicas.partitions}, self._update
+                    )
+                    self._assign(group)
+                    await asyncio.sleep(_SETTLE_MS / 1000)
+                    await self._has_changed.wait()
+        finally:
+            unsubscribe()
+            self._routers.clear()
+
+    def _of_link(self, link: str) -> list[PartitionCopy]:
+        return [copy for copy, topic in self._copies.values() if topic.link == link]
+
+    def _may_copy(self, topic_id: Uuid, link_name: str) -> bool:
+        state = self._context.state
+        topic, link = state.mirrored_topics.get(topic_id), state.mirror_links.get(link_name)
+        if topic is None or link is None or topic.link != link_name:
+            return False
+        return topic.state is MirrorState.MIRRORING and not link.is_paused
+
+    def _update(self, partition: Partition) -> None:
+        state, topic = self._context.state, None
+        if partition.is_leader and state.is_mirrored(partition.topic_id):
+            topic = state.mirrored_topics[partition.topic_id]
+        if partition in self._copies:
+            copy, before = self._copies.pop(partition)
+            if topic is not None and _origin(topic) == _origin(before):
+                if topic.revision != before.revision:
+                    copy.stop_reason = ""  # if it still applies, the next response shows it
+                    if MISSED_DELETIONS in before.reason and topic.state is MirrorState.MIRRORING:
+                        copy.lag.begin_first_pass(self._context.clock.now_ms())
+                self._copies[partition] = copy, topic
+                return
+            self._earlier_bytes[before.link] += copy.copied_bytes
+            copy.interrupt()
+        if topic is not None:
+            may_copy = partial(self._may_copy, topic.topic_id, topic.link)
+            since_ms = 0 if topic.is_adopted else topic.since_timestamp_ms
+            self._copies[partition] = PartitionCopy(partition, may_copy, since_ms), topic
+
+    def _assign(self, group: asyncio.TaskGroup) -> None:
+        state = self._context.state
+        wanted: defaultdict[str, dict[PartitionCopy, bytes]] = defaultdict(dict)
+        for copy, topic in self._copies.values():
+            if copy.may_copy():
+                wanted[topic.link][copy] = topic.source_topic_id
+        for name, (router, task) in [*self._routers.items()]:
+            if name not in wanted or not router.source.fits(state.mirror_links[name]):
+                task.cancel()
+                del self._routers[name]
+        for name in self._earlier_bytes.keys() - state.mirror_links.keys():
+            del self._earlier_bytes[name]
+        for name, copies in wanted.items():
+            link = state.mirror_links[name]
+            if name not in self._routers:
+                router = Router(partial(self._open_source, link), self._context.clock)
+                self._routers[name] = router, group.create_task(router.run())
+            router, _ = self._routers[name]
+            router.assign(copies)
+            router.limits.throttle.set_rate(self._rate(link, len(copies)))
+
+    def _rate(self, link: MirrorLink, partition_count: int) -> int:
+        """Brokers share the link's rate by the number of its partitions that they lead."""
+        if not link.bytes_per_second:
+            return UNLIMITED
+        state = self._context.state
+        total = sum(
+            len(state.topics[topic.topic_id].partitions)
+            for topic in state.topics_of_link(link.name)
+            if topic.state is MirrorState.MIRRORING
+        )
+        return max(1, link.bytes_per_second * partition_count // max(total, partition_count))
+
+    async def _tick(self) -> None:
+        while True:
+            await asyncio.sleep(TICK_MS / 1000)
+            for step in (self._follow_starts, self._store_stops):
+                with contextlib.suppress(ProtocolError):  # the next tick repeats it
+                    await step()
+
+    async def _store_stops(self) -> None:
+        stopped = {
+            partition.topic: replace(topic, state=MirrorState.STOPPED, reason=copy.stop_reason)
+            for partition, (copy, topic) in self._copies.items()
+            if copy.stop_reason and topic.state is MirrorState.MIRRORING
+        }
+        if stopped:
+            await ask(self._context.admin.change_topics([*stopped.values()]), _COMMAND_MS_MAX)
+        for name, topic in stopped.items():
+            logger.error("the mirror of topic '%s' stops: %s", name, topic.reason)
+
+    async def _follow_starts(self) -> None:
+        floors: dict[tuple[Uuid, int], int] = {}
+
+        def follow(copy: PartitionCopy) -> None:
+            if (offset := copy.due_start_offset()) is None:
+                return
+            if needs_floor(partition := copy.partition):  # the local start follows the floor
+                floors[partition.topic_id, partition.index] = offset
+            if not partition.usable_log.config.is_tiered:
+                advance_start(partition, offset, "the mirror's source has deleted them")
+
+        await for_each((copy for copy, _ in self._copies.values()), follow)
+        if floors:
+            archive = self._context.controller.archive
+            await ask(archive.delete_before(floors, _COMMAND_MS_MAX), _COMMAND_MS_MAX)
+
+
+def _origin(topic: MirroredTopic) -> tuple[str, bytes, int]:
+    return topic.link, topic.source_topic_id, topic.since_timestamp_ms

@@ -1,0 +1,217 @@
+"""Decides where one partition fetches next, and what a response means for its copy. Pure.
+
+The copy's log end is the only stored position. After an election or a lost connection, the source
+may have another history. The cursor then compares before it copies again:
+
+1. It fetches the copy's last offset, and compares the two batches.
+2. If compaction has left no common record there, it compares ever larger ranges before it.
+3. Its first fetch at the log end names the source's leader epoch of the last copied batch, if this
+   process knows it. The source then reports a truncation even if no record shows it (KIP-595).
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Final, NamedTuple, TypeAlias
+
+from broker.mirror.batches import CannotCopy
+from broker.mirror.comparison import Comparison
+
+TRUNCATED_AFTER_MS: Final = 3_000
+"""For so long the source may refuse the copy's end offset. A replaced leader does so briefly."""
+GAP_AFTER_MS: Final = 10_000
+"""Empty responses prove a gap only after this time. Ottla sends them for 5 s during a repair."""
+COPY_ANEW: Final = "delete this cluster's topic, so that the link copies it anew"
+_REMEDY: Final = f"The copy is unchanged. Fail over to it, or {COPY_ANEW}"
+
+
+class Span(NamedTuple):
+    """The offsets [start, end) of a log. A source's log ends at its high watermark."""
+
+    start: int
+    end: int
+
+
+@dataclass(frozen=True, slots=True)
+class Compare:
+    """Compare the response with the copy, and call `on_compared`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Append:
+    """Append the response's batches, if it has any. A new log first skips to `begin_offset`."""
+
+    begin_offset: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class FillGap:
+    """The source has no batch between the copy's end and its own."""
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    problem: str
+
+
+Action: TypeAlias = Compare | Append | FillGap | Wait | None
+"""None: fetch again."""
+
+
+class _Phase(Enum):
+    COMPARING = auto()
+    PROBING_END = auto()
+    """The source's high watermark is below the copy's end. Is its log end too?"""
+    COPYING = auto()
+    PROBING_GAP = auto()
+    """The source returns nothing at the copy's end. Does it at its own last offset?"""
+
+
+class Cursor:
+    """`copy` is the local log, and `offset` what was fetched. The inputs raise CannotCopy."""
+
+    def __init__(self) -> None:
+        self.source: Span | None = None
+        """As in the last response."""
+        self._source_start = 0
+        self._last_batch = (-1, -1)  # its end offset, and its leader epoch at the source
+        self._refused_since_ms: int | None = None
+        self.on_interrupted()
+
+    def on_interrupted(self) -> None:
+        """The next response may come from another history."""
+        self.is_verified = False
+        self._phase = _Phase.COMPARING
+        self._range: Span | None = None  # what is being compared; None: the last offset
+        self._compared_end = 0
+        self._has_match = False
+        self._empty_since_ms: int | None = None
+
+    def fetch_offset(self, copy: Span) -> int:
+        if self._phase is _Phase.PROBING_GAP and self.source is not None:
+            return self.source.end - 1
+        if copy.start == copy.end:
+            return max(copy.end, self._source_start)
+        if self._phase is not _Phase.COMPARING:
+            return copy.end
+        offset = copy.end - 1 if self._range is None else self._compared_end
+        return min(max(offset, copy.start, self._source_start), copy.end)
+
+    def last_fetched_epoch(self, copy: Span, offset: int) -> int:
+        end_offset, leader_epoch = self._last_batch
+        return leader_epoch if not self.is_verified and offset == copy.end == end_offset else -1
+
+    def on_appended(self, end_offset: int, source_leader_epoch: int) -> None:
+        self._last_batch = end_offset, source_leader_epoch
+
+    def on_diverging(self, copy: Span, epoch_end_offset: int) -> None:
+        if epoch_end_offset < copy.end:
+            raise CannotCopy(
+                f"the source was truncated to offset {epoch_end_offset}, and the copy ends at "
+                f"{copy.end}. {_REMEDY}"
+            )
+        self._last_batch = (-1, -1)
+
+    def on_out_of_range(self, copy: Span, offset: int, source_start: int, now_ms: int) -> Action:
+        self.on_interrupted()
+        self._source_start = source_start
+        if copy.start < copy.end < source_start:
+            raise _overtaken(copy, source_start)
+        if offset < source_start or offset > copy.end:
+            return None
+        self._last_batch = (-1, -1)  # a source also refuses an epoch that it does not know
+        problem = f"the source was truncated: it ends before offset {copy.end}, the copy's end"
+        if self._refused_since_ms is None:
+            self._refused_since_ms = now_ms
+        if now_ms - self._refused_since_ms >= TRUNCATED_AFTER_MS:
+            raise CannotCopy(f"{problem}. {_REMEDY}")
+        return Wait(problem)
+
+    def on_response(
+        self,
+        copy: Span,
+        offset: int,
+        source: Span,
+        first_offset: int | None,
+        *,
+        had_room: bool,
+        is_compacted: bool,
+        now_ms: int,
+    ) -> Action:
+        """`first_offset` is the base offset of the first batch, if there is one. Without
+        `had_room`, a limit on the response's size may explain that there is none."""
+        before, self.source, self._source_start = self.source, source, source.start
+        if max(offset, source.end) >= copy.end:
+            self._refused_since_ms = None
+        if source.end < copy.end:
+            self.on_interrupted()
+            if offset < copy.end:
+                self._phase = _Phase.PROBING_END
+            return Wait(f"the source's high watermark {source.end} is below the copy's end")
+        if self._phase is _Phase.PROBING_END:
+            self.on_interrupted()
+            return None
+        if self._phase is _Phase.PROBING_GAP:
+            self._phase = _Phase.COPYING
+            if first_offset is not None or not had_room:
+                return _no_records(copy.end)
+            self._empty_since_ms = None
+            if source != before:
+                return None
+            return self._begin(copy, source.start) if source.start > copy.end else FillGap()
+        if offset > max(copy.end, source.start):
+            return None  # an election has lowered the source's start
+        if first_offset is None and offset < source.end:
+            return self._on_empty(copy, offset, is_compacted, now_ms) if had_room else None
+        if offset < copy.end:
+            return Compare()
+        base_offset = source.start if first_offset is None else min(first_offset, source.start)
+        action = self._begin(copy, base_offset) if base_offset > copy.end else Append()
+        self._phase, self._empty_since_ms, self.is_verified = _Phase.COPYING, None, True
+        return action
+
+    def on_compared(self, copy: Span, comparison: Comparison) -> None:
+        if comparison.difference is not None:
+            raise CannotCopy(
+                f"the source has other records at offset {comparison.difference}: it was truncated "
+                f"or recreated. {_REMEDY}"
+            )
+        self._has_match |= comparison.equal_records > 0
+        start, end = self._range = self._range or Span(copy.end - 1, copy.end)
+        if comparison.end_offset < end:
+            self._compared_end = comparison.end_offset
+        elif self._has_match or start <= max(copy.start, self._source_start):
+            self._phase, self._empty_since_ms = _Phase.COPYING, None
+        else:
+            self._range = Span(start - 8 * (end - start), start)
+            self._compared_end = self._range.start
+
+    def _begin(self, copy: Span, offset: int) -> Append:
+        if copy.end:
+            raise _overtaken(copy, self._source_start)
+        return Append(offset)
+
+    def _on_empty(self, copy: Span, offset: int, is_compacted: bool, now_ms: int) -> Action:
+        """The source has returned nothing below its high watermark."""
+        if self._empty_since_ms is None:
+            self._empty_since_ms = now_ms
+        if now_ms - self._empty_since_ms < GAP_AFTER_MS:
+            return None
+        if is_compacted and offset < copy.end:
+            self.on_compared(copy, Comparison(copy.end, 0))
+            return None
+        if is_compacted:
+            self._phase = _Phase.PROBING_GAP
+        return _no_records(offset)
+
+
+def _no_records(offset: int) -> Wait:
+    return Wait(f"the source returns no records at offset {offset}, below its end")
+
+
+def _overtaken(copy: Span, source_start: int) -> CannotCopy:
+    return CannotCopy(
+        f"the source deleted offsets {copy.end} to {source_start - 1} before they were copied. "
+        f"{_REMEDY}"
+    )

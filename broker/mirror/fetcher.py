@@ -1,0 +1,253 @@
+"""Fetches from one broker of a source, with one request at a time for all its partitions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from broker.mirror.cursor import Span
+from broker.mirror.partition_copy import COMPARED_BYTES, Fetched, PartitionCopy
+from broker.mirror.source import Source, SourceError, lacks_right
+from broker.replication.throttle import UNLIMITED, Throttle
+from ottla.client.errors import ConnectionLostError, check_code, protocol_error, sentence
+from ottla.client.model import OffsetSpec
+from ottla.core.errors import ErrorCode
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
+from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
+from ottla.protocol.messages.list_offsets_request import (
+    ListOffsetsPartition,
+    ListOffsetsRequest,
+    ListOffsetsTopic,
+)
+from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
+from ottla.protocol.parts import RecordsSource
+from ottla.record.batch import LENGTH_OVERHEAD
+from storage.time_slicing import for_each
+
+if TYPE_CHECKING:
+    from ottla.client.cluster import Cluster
+    from ottla.client.connection import Connection
+    from ottla.client.leaders import TopicPartition
+    from ottla.core.clock import Clock
+
+RESPONSE_BYTES_MAX: Final = 8 << 20
+LINK_BYTES_MAX: Final = 24 << 20
+"""Bounds the responses of all fetchers of a link on one broker, and also its recent appends that
+are not committed."""
+RECENT_MS: Final = 2_000
+"""An append that waits longer for its commit delays only its own partition."""
+WAIT_MS_MAX: Final = 500
+_IDLE_MS: Final = 100
+_QUOTA_MS_MAX: Final = 30_000
+_TOPIC_ID_VERSION: Final = 13
+_PARTITIONS_PER_TURN: Final = 100
+
+
+class Route(NamedTuple):
+    """What the source's metadata says of a partition. Before Kafka 2.8, `topic_id` is nil."""
+
+    leader_id: int
+    leader_epoch: int
+    topic_id: bytes
+
+
+@dataclass(slots=True)
+class LinkLimits:
+    """What the fetchers of one link share on one broker."""
+
+    throttle: Throttle = field(default_factory=lambda: Throttle(UNLIMITED))
+    fetcher_count: int = 1
+
+    @property
+    def share_bytes(self) -> int:
+        return LINK_BYTES_MAX // self.fetcher_count
+
+    @property
+    def response_bytes(self) -> int:
+        by_rate = self.throttle.bytes_per_second // (4 * self.fetcher_count)
+        return max(1, min(RESPONSE_BYTES_MAX, self.share_bytes, by_rate))
+
+
+class _Asked(NamedTuple):
+    copy: PartitionCopy
+    topic: tuple[str, bytes]
+    request: FetchPartition
+
+
+def source_problem(code: int, topic: str) -> str:
+    if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+        return lacks_right("Read", f"topic '{topic}'")
+    return "at the source, " + sentence(protocol_error(code, f"topic '{topic}'"))
+
+
+class Fetcher:
+    """A partition leaves `routes` after an error of the source, and `on_failure` is called."""
+
+    def __init__(
+        self,
+        source: Source,
+        broker_id: int,
+        limits: LinkLimits,
+        clock: Clock,
+        on_failure: Callable[[], None],
+    ) -> None:
+        self.routes: dict[PartitionCopy, Route] = {}
+        """In the order of the next request. Only its first batch may exceed the limits (KIP-74)."""
+        self._source = source
+        self._broker_id = broker_id
+        self._limits = limits
+        self._clock = clock
+        self._on_failure = on_failure
+        self._connection: Connection | None = None  # only the source's thread uses it
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        try:
+            while True:
+                wait_ms = await self._fetch()
+                await asyncio.sleep(wait_ms / 1000)
+        finally:
+            self._source.close()
+
+    async def _fetch(self) -> float:
+        """Fetch and apply one response. Return the time until the next request, in ms."""
+        began_ms, limits = self._clock.now_ms(), self._limits
+        if wait_ms := limits.throttle.wait_ms(began_ms):
+            return min(wait_ms, WAIT_MS_MAX)
+        # A request costs both sides time for each partition, so small responses are spaced out.
+        interval_ms = min(5 + len(self.routes) // 5, WAIT_MS_MAX)
+        recent = sum(copy.uncommitted_bytes(began_ms - RECENT_MS) for copy in self.routes)
+        if recent >= limits.share_bytes:
+            return interval_ms / 4
+        asked, is_urgent = await self._ask(began_ms)
+        if not asked:
+            return interval_ms if is_urgent else _IDLE_MS
+        try:
+            found, quota_ms = await self._source.call(
+                self._exchange, asked, 0 if is_urgent else WAIT_MS_MAX, limits.response_bytes
+            )
+        except SourceError as error:
+            for copy in [*self.routes]:
+                self._fail(copy, error.message)
+            return _IDLE_MS
+        size = await self._apply(asked, found, is_throttled=quota_ms > 0)
+        left_ms = began_ms + interval_ms - self._clock.now_ms() if size < COMPARED_BYTES else 0
+        return max(0, left_ms, min(quota_ms, _QUOTA_MS_MAX))
+
+    async def _ask(self, now_ms: int) -> tuple[list[_Asked], bool]:
+        """The partitions to fetch, and whether one of them needs another request soon."""
+        asked: list[_Asked] = []
+        is_urgent = False
+
+        def add(copy: PartitionCopy) -> None:
+            nonlocal is_urgent
+            if (route := self.routes.get(copy)) is None or not copy.is_due(now_ms):
+                return
+            is_busy = copy.is_busy
+            is_urgent |= is_busy or not copy.is_verified
+            if not is_busy:
+                topic = copy.partition.topic, route.topic_id
+                asked.append(_Asked(copy, topic, copy.request(route.leader_epoch)))
+
+        await for_each(self.routes, add)
+        return asked, is_urgent
+
+    async def _apply(
+        self,
+        asked: Sequence[_Asked],
+        found: dict[TopicPartition, PartitionData],
+        *,
+        is_throttled: bool,
+    ) -> int:
+        size = 0
+        for number, (copy, (name, _), request) in enumerate(asked, 1):
+            if number % _PARTITIONS_PER_TURN == 0:
+                await asyncio.sleep(0)
+            if (data := found.get((name, request.partition))) is None:
+                continue
+            if data.error_code not in (ErrorCode.NONE, ErrorCode.OFFSET_OUT_OF_RANGE):
+                self._fail(copy, source_problem(data.error_code, name))
+                continue
+            fetched = _fetched(data, had_room=not (size or is_throttled))
+            if records := fetched.data:
+                size += len(records)
+                self._limits.throttle.take(len(records), self._clock.now_ms())
+                first_size = LENGTH_OVERHEAD + int.from_bytes(records[8:LENGTH_OVERHEAD])
+                if first_size <= len(records) and copy in self.routes:
+                    self.routes[copy] = self.routes.pop(copy)
+            await copy.apply(request, fetched)
+        return size
+
+    def _fail(self, copy: PartitionCopy, problem: str) -> None:
+        if self.routes.pop(copy, None) is not None:
+            copy.interrupt(problem)
+            self._on_failure()
+
+    def _exchange(
+        self, cluster: Cluster, asked: Sequence[_Asked], wait_ms: int, bytes_max: int
+    ) -> tuple[dict[TopicPartition, PartitionData], int]:
+        """Runs in the source's thread. Also returns the delay that the source's quota demands."""
+        before, self._connection = self._connection, None
+        connection = cluster.connection(self._broker_id)
+        if before is not None and before is not connection:  # every partition must learn of that
+            raise ConnectionLostError(f"the connection to {connection.address} was lost")
+        topics = [
+            FetchTopic(name, topic_id, [one.request for one in run])
+            for (name, topic_id), run in groupby(asked, lambda one: one.topic)
+        ]
+        names = {topic.topic_id: topic.topic for topic in topics}
+        # With ids, no response can come from a topic that was recreated under the same name.
+        has_ids = all(map(any, names)) and connection.serves(ApiKey.FETCH, _TOPIC_ID_VERSION)
+        request = FetchRequest(max_wait_ms=wait_ms, min_bytes=1, max_bytes=bytes_max, topics=topics)
+        sent = connection.send(
+            ApiKey.FETCH, request, version=_TOPIC_ID_VERSION if has_ids else None
+        )
+        response = connection.receive(sent, FetchResponse)
+        check_code(response.error_code, "a fetch")
+        found = {
+            (topic.topic or names.get(topic.topic_id, ""), data.partition_index): data
+            for topic in response.responses
+            for data in topic.partitions
+        }
+        _add_starts(connection, asked, found)
+        self._connection = connection
+        return found, response.throttle_time_ms
+
+
+def _add_starts(
+    connection: Connection, asked: Sequence[_Asked], found: dict[TopicPartition, PartitionData]
+) -> None:
+    """A response with OFFSET_OUT_OF_RANGE does not say where the log starts."""
+    topics: dict[str, ListOffsetsTopic] = {}
+    refused: dict[TopicPartition, PartitionData] = {}
+    for _, (name, _), one in asked:
+        data = found.get((name, one.partition))
+        if data is not None and data.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+            refused[name, one.partition], data.error_code = data, ErrorCode.OFFSET_NOT_AVAILABLE
+            topics.setdefault(name, ListOffsetsTopic(name)).partitions.append(
+                ListOffsetsPartition(one.partition, one.current_leader_epoch, OffsetSpec.EARLIEST)
+            )
+    if not topics:
+        return
+    request = ListOffsetsRequest(replica_id=-1, topics=[*topics.values()])
+    for topic in connection.request(ApiKey.LIST_OFFSETS, request, ListOffsetsResponse).topics:
+        for listed in topic.partitions:
+            data = refused.get((topic.name, listed.partition_index))
+            if data is not None and (listed.error_code or listed.offset >= 0):
+                data.error_code = listed.error_code or ErrorCode.OFFSET_OUT_OF_RANGE
+                data.log_start_offset = listed.offset
+
+
+def _fetched(data: PartitionData, *, had_room: bool) -> Fetched:
+    records, diverging = data.records, data.diverging_epoch
+    return Fetched(
+        Span(max(data.log_start_offset, 0), data.high_watermark),
+        memoryview(b"" if records is None or isinstance(records, RecordsSource) else records),
+        had_room=had_room,
+        is_out_of_range=bool(data.error_code),
+        diverging_offset=diverging.end_offset if diverging and diverging.end_offset >= 0 else None,
+    )

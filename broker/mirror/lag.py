@@ -1,0 +1,49 @@
+"""How far a copy is behind in time, and whether the source's compaction has overtaken it. Pure.
+
+A source removes a tombstone or a transaction marker `delete.retention.ms` after the records that it
+concerns. A copy that has those records must reach it within that time. Otherwise the copy keeps
+deleted keys, or commits aborted records with the producer's next transaction.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+FIRST_PASS_MS: Final = 60_000
+"""A new copy may always take so long. Otherwise `delete.retention.ms=0` would allow no copy."""
+_SAMPLES_MAX: Final = 32
+
+
+class Lag:
+    """All times are monotonic, so that no record's timestamp and no other clock matters."""
+
+    __slots__ = ("_first_pass_ms", "_samples", "complete_ms")
+
+    def __init__(self, complete_ms: int) -> None:
+        self.complete_ms = complete_ms
+        """The copy has all that the source had at this time, or it began then."""
+        self._first_pass_ms: int | None = None
+        self._samples: list[tuple[int, int]] = []  # (source's end, time), both ascending
+
+    def begin_first_pass(self, now_ms: int) -> None:
+        """The copy is empty, or an operator accepts what it may have missed."""
+        self._first_pass_ms = now_ms
+
+    def note(self, *, position: int, source_end: int, now_ms: int) -> None:
+        samples = self._samples
+        while samples and samples[-1][0] >= source_end:
+            samples.pop()
+        if len(samples) == _SAMPLES_MAX:  # drop the sample whose neighbours are closest in time
+            inner = range(1, _SAMPLES_MAX - 1)
+            del samples[min(inner, key=lambda at: samples[at + 1][1] - samples[at - 1][1])]
+        samples.append((source_end, now_ms))
+        while samples and samples[0][0] <= position:
+            self.complete_ms = samples.pop(0)[1]
+        if not samples:
+            self._first_pass_ms = None
+
+    def may_miss_deletions(self, delete_retention_ms: int, now_ms: int) -> bool:
+        began_ms = self._first_pass_ms
+        if began_ms is not None and now_ms - began_ms <= max(delete_retention_ms, FIRST_PASS_MS):
+            return False
+        return now_ms - self.complete_ms > delete_retention_ms

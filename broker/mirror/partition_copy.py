@@ -1,0 +1,346 @@
+"""Applies the responses of a source to one partition that this broker leads."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from broker.mirror.batches import CannotCopy, Piece, fill_gap, first_offset, next_piece
+from broker.mirror.comparison import Comparison, compare
+from broker.mirror.cursor import COPY_ANEW, Action, Append, Compare, Cursor, FillGap, Span, Wait
+from broker.mirror.lag import Lag
+from broker.replication.copied_batches import append_copied, begin_at
+from ottla.core.errors import DecodeError, ProtocolError
+from ottla.protocol.messages.fetch_request import FetchPartition
+from storage.lookups import when_cached
+
+if TYPE_CHECKING:
+    from broker.replication.partition import Partition
+    from ottla.core.identifiers import Uuid
+
+logger = logging.getLogger(__name__)
+
+PARTITION_BYTES: Final = 2 << 20
+"""The most that one response has for a partition, unless its first batch is larger."""
+UNCOMMITTED_BYTES_MAX: Final = 4 << 20
+"""A partition with so much is not fetched. Followers read that much from the leader's memory."""
+COMPARED_BYTES: Final = 256 << 10
+RETRY_MS: Final = 500
+MISSED_DELETIONS: Final = "the copy fell behind by more than delete.retention.ms"
+_APPENDS_KEPT: Final = 16
+
+
+@dataclass(frozen=True, slots=True)
+class CopyReport:
+    topic: str
+    topic_id: Uuid
+    index: int
+    leader_epoch: int
+    source_start: int | None
+    source_end: int | None
+    """The source's high watermark. None before its first response to this leader."""
+    start_offset: int
+    position: int
+    high_watermark: int
+    stable_offset: int
+    lag_ms: int | None
+    """The time since `complete_timestamp_ms`, or 0 while the copy keeps up."""
+    complete_timestamp_ms: int
+    """When the copy last had all that the source had. A new leader estimates it."""
+    contact_age_ms: int | None
+    is_verified: bool
+    """Whether the source has continued this log since the last election or lost connection."""
+    open_transactions: int
+    copied_bytes: int
+    problem: str
+
+
+@dataclass(frozen=True, slots=True)
+class Fetched:
+    """One partition's part of a response."""
+
+    source: Span
+    data: memoryview
+    had_room: bool = True
+    """False if a limit on the response's size may explain that it has no batch."""
+    is_out_of_range: bool = False
+    """Then only the source's start is known."""
+    diverging_offset: int | None = None
+
+
+class PartitionCopy:
+    """Performs what the partition's cursor decides. A failure here concerns only this partition.
+
+    `may_copy` reads the metadata, in the same turn of the event loop as each append. The log has
+    only records that were copied after `since_timestamp_ms`, which is 0 if that is unknown.
+    """
+
+    def __init__(
+        self, partition: Partition, may_copy: Callable[[], bool], since_timestamp_ms: int
+    ) -> None:
+        self.partition = partition
+        self.may_copy = may_copy
+        self.cursor = Cursor()
+        self.problem = ""
+        """Why the partition does not advance at present. It is retried."""
+        self.stop_reason = ""
+        """Why the topic must stop. Nothing is copied while this is set."""
+        self.copied_bytes = 0
+        self._clock = clock = partition.host.clock
+        age_ms = clock.timestamp_ms() - max(since_timestamp_ms, _newest_timestamp_ms(partition))
+        is_unknown = age_ms == clock.timestamp_ms() and not partition.usable_log.size_bytes
+        self.lag = Lag(clock.now_ms() - (0 if is_unknown else max(age_ms, 0)))
+        self._leader_epoch = partition.leader_epoch
+        self._request: FetchPartition | None = None
+        self._end_offset = 0  # the log end that the response to `_request` continues
+        self._retry_at_ms = 0
+        self._contact_ms: int | None = None
+        self._appends: list[tuple[int, int, int]] = []  # uncommitted: end offset, size, time
+
+    @property
+    def is_verified(self) -> bool:
+        return self.cursor.is_verified and self._leader_epoch == self.partition.leader_epoch
+
+    @property
+    def _span(self) -> Span:
+        return Span(self.partition.start_offset, self.partition.log_end_offset)
+
+    def interrupt(self, problem: str = "") -> None:
+        """Drop the response that is under way, and compare with the source before the next copy."""
+        self._request, self.problem = None, problem
+        self.cursor.on_interrupted()
+
+    def stop(self, reason: str) -> None:
+        self.interrupt()
+        self.stop_reason = f"partition {self.partition.index}: {reason}"
+
+    def uncommitted_bytes(self, since_ms: int | None = None) -> int:
+        """The size of the appends that wait for the disk or the followers."""
+        if not self._appends or not self.partition.is_leader:
+            return 0
+        first, last = self.partition.high_watermark, self.partition.log_end_offset
+        self._appends = [one for one in self._appends if first < one[0] <= last]
+        return sum(size for _, size, ms in self._appends if since_ms is None or ms >= since_ms)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether earlier appends must be written or replicated first."""
+        log = self.partition.log
+        is_behind = log is not None and log.directory.writer.is_behind
+        return is_behind or self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX
+
+    def is_due(self, now_ms: int) -> bool:
+        """Whether the partition can use a response. If a fault prevents that, set `problem`."""
+        partition = self.partition
+        if now_ms < self._retry_at_ms or self.stop_reason or not partition.is_leader:
+            return False
+        if partition.full:
+            self.problem = "the disk of its leader in this cluster is full or does not respond"
+        elif not partition.machine.enough_replicas:
+            self.problem = "it has fewer in-sync replicas in this cluster than min.insync.replicas"
+        else:
+            return self.may_copy()
+        return False
+
+    def request(self, source_leader_epoch: int) -> FetchPartition:
+        """The partition's part of the next Fetch. `is_due` must be true."""
+        if self._leader_epoch != self.partition.leader_epoch:
+            self._leader_epoch = self.partition.leader_epoch
+            self.interrupt()
+        copy = self._span
+        offset, self._end_offset = self.cursor.fetch_offset(copy), copy.end
+        self._request = FetchPartition(
+            partition=self.partition.index,
+            current_leader_epoch=source_leader_epoch,
+            fetch_offset=offset,
+            last_fetched_epoch=self.cursor.last_fetched_epoch(copy, offset),
+            partition_max_bytes=COMPARED_BYTES if offset < copy.end else PARTITION_BYTES,
+        )
+        return self._request
+
+    def expects(self, request: FetchPartition) -> bool:
+        """Whether the response to `request` still applies. Ask again after each await."""
+        partition = self.partition
+        return (
+            request is self._request
+            and partition.is_leader
+            and partition.leader_epoch == self._leader_epoch
+            and partition.log_end_offset == self._end_offset  # a full disk drops queued batches
+            and self.may_copy()
+        )
+
+    async def apply(self, request: FetchPartition, fetched: Fetched) -> None:
+        if not self.expects(request):
+            return
+        self._contact_ms = now_ms = self._clock.now_ms()
+        try:
+            match self._decide(request.fetch_offset, fetched, now_ms):
+                case Wait(problem):
+                    self._retry_later(problem)
+                    return
+                case Compare():
+                    await self._compare(request, fetched.data)
+                case Append(begin_offset):
+                    if begin_offset:
+                        begin_at(self.partition, begin_offset)
+                        self._end_offset = begin_offset
+                    await self._copy(request, fetched)
+                case FillGap():
+                    self._fill_gap(fetched.source.end)
+        except CannotCopy as error:
+            self.stop(str(error))
+        except DecodeError as error:
+            self._retry_later(f"the source sends damaged records: {error}")
+        except ProtocolError as error:
+            self._retry_later(f"its log in this cluster is not available: {error}")
+        else:
+            if request is self._request:
+                self.problem = ""
+            if self.is_verified:
+                source_end = fetched.source.end
+                self.lag.note(position=self._end_offset, source_end=source_end, now_ms=now_ms)
+
+    def due_start_offset(self) -> int | None:
+        """Where the copy must start in order to follow the source, if it starts lower."""
+        source, partition = self.cursor.source, self.partition
+        if source is None or not (self.is_verified and partition.is_leader):
+            return None
+        offset = min(source.start, partition.high_watermark)
+        return offset if offset > partition.start_offset and self.may_copy() else None
+
+    def report(self) -> CopyReport:
+        """Raises KAFKA_STORAGE_ERROR if the replica is offline."""
+        partition, source, now_ms = self.partition, self.cursor.source, self._clock.now_ms()
+        contact_age_ms = None if self._contact_ms is None else now_ms - self._contact_ms
+        behind_ms = now_ms - self.lag.complete_ms
+        keeps_up = self.is_verified and behind_ms == contact_age_ms and behind_ms < 4 * RETRY_MS
+        return CopyReport(
+            topic=partition.topic,
+            topic_id=partition.topic_id,
+            index=partition.index,
+            leader_epoch=partition.leader_epoch,
+            source_start=None if source is None else source.start,
+            source_end=None if source is None else source.end,
+            start_offset=partition.start_offset,
+            position=partition.log_end_offset,
+            high_watermark=partition.high_watermark,
+            stable_offset=partition.last_stable_offset,
+            lag_ms=None if source is None else 0 if keeps_up else behind_ms,
+            complete_timestamp_ms=self._clock.timestamp_ms() - behind_ms,
+            contact_age_ms=contact_age_ms,
+            is_verified=self.is_verified,
+            open_transactions=len(partition.usable_log.producers.open_producers()),
+            copied_bytes=self.copied_bytes,
+            problem=self.stop_reason or self.problem,
+        )
+
+    def _retry_later(self, problem: str) -> None:
+        self.problem, self._retry_at_ms = problem, self._clock.now_ms() + RETRY_MS
+
+    def _decide(self, offset: int, fetched: Fetched, now_ms: int) -> Action:
+        copy = self._span
+        if copy.start == copy.end:
+            self.lag.begin_first_pass(now_ms)
+        if fetched.is_out_of_range:
+            return self.cursor.on_out_of_range(copy, offset, fetched.source.start, now_ms)
+        if fetched.diverging_offset is not None:
+            self.cursor.on_diverging(copy, fetched.diverging_offset)
+            return None
+        return self.cursor.on_response(
+            copy,
+            offset,
+            fetched.source,
+            first_offset(fetched.data),
+            had_room=fetched.had_room and not fetched.data,
+            is_compacted=self.partition.usable_log.config.compacts,
+            now_ms=now_ms,
+        )
+
+    async def _compare(self, request: FetchPartition, data: memoryview) -> None:
+        offset, end_offset = request.fetch_offset, self._end_offset
+        comparison = Comparison(end_offset, 0)
+        if local := await read_local(self.partition, offset, COMPARED_BYTES, wait_ms_max=0):
+            # Any topic may have been compacted in the past, and each replica differently.
+            comparison = await asyncio.to_thread(
+                compare, data, local, offset, end_offset, is_compacted=True
+            )
+        if comparison.end_offset == offset:
+            raise DecodeError(f"no batch continues offset {offset}")
+        if self.expects(request):
+            self.cursor.on_compared(self._span, comparison)
+
+    async def _copy(self, request: FetchPartition, fetched: Fetched) -> None:
+        data, began_offset = fetched.data, self._end_offset
+        while first_offset(data) is not None and self.expects(request):
+            piece = next_piece(
+                data,
+                self._end_offset,
+                source_end=fetched.source.end,
+                leader_epoch=self._leader_epoch,
+                open_ids=self.partition.usable_log.producers.open_producers(),
+            )
+            if not piece.batches:
+                if began_offset == self._end_offset < fetched.source.end:
+                    raise DecodeError(f"no batch continues offset {began_offset}")
+                return
+            self._append(piece)
+            data = data[piece.source_bytes :]
+            await asyncio.sleep(0)
+
+    def _fill_gap(self, end_offset: int) -> None:
+        offset, partition = self._end_offset, self.partition
+        self._append(Piece(end_offset, fill_gap(offset, end_offset, self._leader_epoch)))
+        logger.info(
+            "%s-%d: the source's compaction has left no batch from offset %d to its end, %d",
+            *(partition.topic, partition.index, offset, end_offset),
+        )
+
+    def _append(self, piece: Piece) -> None:
+        config, now_ms = self.partition.usable_log.config, self._clock.now_ms()
+        if (
+            config.compacts
+            and piece.record_count < piece.end_offset - self._end_offset
+            and self.lag.may_miss_deletions(config.delete_retention_ms, now_ms)
+        ):
+            raise CannotCopy(
+                f"{MISSED_DELETIONS}, and the source has compacted records after offset "
+                f"{self._end_offset}. The copy could keep deleted keys or aborted records. Accept "
+                f"that with 'ottla mirror resume', or {COPY_ANEW}"
+            )
+        append_copied(self.partition, piece.batches, piece.record_count)
+        self._end_offset, size = piece.end_offset, len(piece.batches)
+        self.cursor.on_appended(piece.end_offset, piece.source_leader_epoch)
+        self.copied_bytes += size
+        if len(self._appends) == _APPENDS_KEPT:
+            size += self._appends.pop()[1]
+        self._appends.append((piece.end_offset, size, now_ms))
+
+
+async def read_local(
+    partition: Partition, offset: int, bytes_max: int, *, wait_ms_max: int | None = None
+) -> bytes:
+    """Checked batches of a leader's log, also uncommitted ones. Raises like `Partition.read`."""
+    found = await when_cached(
+        lambda: partition.read(
+            offset, bytes_max, committed_only=False, at_least_one=True, to_log_end=True
+        ),
+        wait_ms_max,
+    )
+    if found is None:
+        return b""
+    try:
+        return await asyncio.to_thread(found.read)
+    except OSError as error:
+        partition.fail_reading(found, error)
+
+
+def _newest_timestamp_ms(partition: Partition) -> int:
+    """When the source wrote the last copied record, as far as the log shows it, or 0."""
+    log = partition.usable_log
+    for segment in reversed(log.segments):
+        if segment.size and (newest_ms := log.time_of(segment, segment.max_timestamp)):
+            return min(newest_ms, segment.modified_ms or newest_ms)
+    return 0

@@ -1,0 +1,114 @@
+"""Assigns the partitions of one link to the fetchers of their leaders at the source."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from broker.mirror.cursor import COPY_ANEW
+from broker.mirror.fetcher import Fetcher, LinkLimits, Route, source_problem
+from broker.mirror.source import Source, SourceError, SourceTopics
+from ottla.core.errors import ErrorCode
+from storage.time_slicing import for_each
+
+if TYPE_CHECKING:
+    from broker.mirror.partition_copy import PartitionCopy
+    from ottla.core.clock import Clock
+
+REFRESH_MS_MIN: Final = 250
+REFRESH_MS_MAX: Final = 5_000
+"""Without an error, the metadata is read so often: a replaced leader may not know that it is."""
+
+
+class Router:
+    """Runs one fetcher for each broker of the source that leads one of the link's partitions."""
+
+    def __init__(self, open_source: Callable[[], Source], clock: Clock) -> None:
+        self.limits = LinkLimits()
+        self.source = open_source()
+        self._open_source = open_source
+        self._clock = clock
+        self._copies: dict[PartitionCopy, bytes] = {}
+        self._fetchers: dict[int, Fetcher] = {}
+        self._is_stale = asyncio.Event()
+
+    def assign(self, copies: dict[PartitionCopy, bytes]) -> None:
+        """Replace the partitions. Each has its topic's id at the source, if that is known."""
+        for copy in self._copies.keys() - copies.keys():
+            self._remove(copy)
+        for copy in copies.keys() - self._copies.keys():
+            copy.interrupt()
+            self._is_stale.set()
+        self._copies = copies
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        tasks: dict[int, asyncio.Task[None]] = {}
+        with contextlib.closing(self.source):
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    self._is_stale.clear()
+                    is_reachable = await self._refresh()
+                    for broker_id, fetcher in [*self._fetchers.items()]:
+                        if broker_id not in tasks:
+                            tasks[broker_id] = group.create_task(fetcher.run())
+                        elif not fetcher.routes:
+                            tasks.pop(broker_id).cancel()
+                            del self._fetchers[broker_id]
+                    self.limits.fetcher_count = max(1, len(tasks))
+                    await asyncio.sleep(REFRESH_MS_MIN / 1000 if is_reachable else 1)
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(REFRESH_MS_MAX / 1000):
+                            await self._is_stale.wait()
+
+    async def _refresh(self) -> bool:
+        copies = [*self._copies]
+        try:
+            topics = await self.source.topics({copy.partition.topic for copy in copies})
+        except SourceError as error:
+            routed = {copy for fetcher in self._fetchers.values() for copy in fetcher.routes}
+            for copy in self._copies.keys() - routed:
+                copy.interrupt(error.message)
+                self._is_stale.set()
+            return False
+        await for_each(copies, partial(self._route, topics))
+        return True
+
+    def _route(self, topics: SourceTopics, copy: PartitionCopy) -> None:
+        if (source_topic_id := self._copies.get(copy)) is None:
+            return
+        name, index = copy.partition.topic, copy.partition.index
+        topic = topics.found.get(name)
+        ids = {source_topic_id, topic.topic_id} if topic else set()
+        if len(ids) == 2 and all(map(any, ids)):
+            self._remove(copy)
+            copy.stop(
+                "the topic was deleted and recreated at the source. The copy is unchanged. Fail "
+                f"over to it, or {COPY_ANEW}"
+            )
+        elif topic is None or index >= len(topic.partitions):
+            self._wait(copy, topics.errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+        elif (leader_id := topic.partitions[index].leader_id) is None:
+            self._wait(copy, ErrorCode.LEADER_NOT_AVAILABLE)
+        else:
+            route = Route(leader_id, topic.partitions[index].leader_epoch, topic.topic_id)
+            if leader_id not in self._fetchers:
+                self._fetchers[leader_id] = Fetcher(
+                    self._open_source(), leader_id, self.limits, self._clock, self._is_stale.set
+                )
+            if (routes := self._fetchers[leader_id].routes).get(copy) != route:
+                self._remove(copy)
+                copy.interrupt(copy.problem)
+                routes[copy] = route
+
+    def _wait(self, copy: PartitionCopy, code: ErrorCode) -> None:
+        self._remove(copy)
+        copy.interrupt(source_problem(code, copy.partition.topic))
+        self._is_stale.set()
+
+    def _remove(self, copy: PartitionCopy) -> None:
+        for fetcher in self._fetchers.values():
+            fetcher.routes.pop(copy, None)
