@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
@@ -56,6 +57,11 @@ class MirrorContext:
     share_states: ShareStates
     remote_ends: RemoteEnds
     has_authorizer: bool
+    topic_defaults: Mapping[str, str]
+    """From the node's settings file."""
+    default_replication_factor: int
+    schemas_topic: str
+    audit_topic: str | None
     actions: dict[str, AdminHandler] = field(default_factory=dict)
     _handlers: dict[str, BrokerHandler] = field(default_factory=dict)
 

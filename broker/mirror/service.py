@@ -10,6 +10,7 @@ from typing import Final
 
 from broker.mirror.context import MirrorContext
 from broker.mirror.links import Links
+from broker.mirror.runner import Runners
 from ottla.core.problems import Problem
 
 logger = logging.getLogger(__name__)
@@ -28,6 +29,8 @@ class MirrorService:
         self._link_tasks: list[Callable[[str], Awaitable[None]]] = []
         """Each runs once for each link, with its name, while this broker is the runner."""
         self._problems: list[Callable[[], Iterable[Problem]]] = []
+        self.runners = Runners(context)
+        self._link_tasks.append(self.runners.run)
 
     def problems(self) -> Iterator[Problem]:
         for problems in self._problems:

@@ -406,6 +406,10 @@ class Broker:
                 share_states=self.share_states,
                 remote_ends=self.remote_ends,
                 has_authorizer=settings.access.has_authorizer,
+                topic_defaults=settings.replication.topic_defaults,
+                default_replication_factor=settings.controller.default_replication_factor,
+                schemas_topic=settings.web.schemas_topic,
+                audit_topic=settings.audit.topic,
             )
             return MirrorService(context)
 
