@@ -6,27 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from fnmatch import fnmatchcase
-from typing import Final
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-
-_LOCAL_PREFIXES: Final = (
-    "flush.",
-    "follower.",
-    "leader.",
-    "local.",
-    "min.insync.replicas",
-    "ottla.backup.",
-    "ottla.deletion.",
-    "remote.",
-    "unclean.",
-)
-
-
-def is_followed(setting: str) -> bool:
-    """Whether a link owns this topic setting. Each cluster chooses how it protects its replicas."""
-    return not setting.startswith(_LOCAL_PREFIXES)
+from ottla.core.topic_configs import is_followed as is_followed
 
 
 @dataclass(frozen=True, slots=True)

@@ -403,6 +403,24 @@ def is_tiered(values: Mapping[str, str]) -> bool:
     return _is_true(values, REMOTE_STORAGE_ENABLE)
 
 
+_LOCAL_PREFIXES: Final = (
+    "flush.",
+    "follower.",
+    "leader.",
+    "local.",
+    "min.insync.replicas",
+    "ottla.backup.",
+    "ottla.deletion.",
+    "remote.",
+    "unclean.",
+)
+
+
+def is_followed(setting: str) -> bool:
+    """Whether a mirror link owns the setting. Each cluster chooses how it protects its replicas."""
+    return not setting.startswith(_LOCAL_PREFIXES)
+
+
 def topic_change_fault(before: Mapping[str, str], after: Mapping[str, str]) -> str | None:
     """Why a topic with the settings `before` cannot receive those of `after`. None: it can."""
     if is_tiered(before) and not is_tiered(after) and not _is_true(after, _DELETE_ON_DISABLE):
