@@ -9,6 +9,7 @@ from functools import partial
 from typing import Final
 
 from broker.mirror.context import MirrorContext
+from broker.mirror.copier import Copier
 from broker.mirror.links import Links
 from broker.mirror.runner import Runners
 from ottla.core.problems import Problem
@@ -25,7 +26,8 @@ class MirrorService:
     def __init__(self, context: MirrorContext) -> None:
         self.context = context
         self.links = Links(context)
-        self._broker_tasks: list[Callable[[], Awaitable[None]]] = []
+        self.copier = Copier(context)
+        self._broker_tasks: list[Callable[[], Awaitable[None]]] = [self.copier.run]
         self._link_tasks: list[Callable[[str], Awaitable[None]]] = []
         """Each runs once for each link, with its name, while this broker is the runner."""
         self._problems: list[Callable[[], Iterable[Problem]]] = []
