@@ -22,6 +22,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from broker.common.settings.declared import declared, text_of, values
+from broker.common.settings.kafka import OTHER_NAMES
 from controller.generated import control_pb2
 from controller.rules import rules_of
 from controller.state import ALL_BROKERS, BROKER, MIN_INSYNC_REPLICAS, ClusterState
@@ -52,6 +53,11 @@ _STRING_BYTES_MAX: Final = 32_767
 _STRING: Final = 2
 _PASSWORD: Final = 9  # ConfigEntry's type of values that are never reported
 _CUT_CHARACTERS: Final = 1_000  # of a value that is too long to be reported
+_INT_MAX: Final = 2**31 - 1
+_DERIVED: Final = {
+    name: ours for name, (ours, factor) in OTHER_NAMES.items() if factor > 1 or name == "broker.id"
+}
+"""Kafka's other names of numbers, such as log.retention.hours. Monitoring tools read them."""
 
 Synonyms = list[DescribeConfigsSynonym]
 
@@ -161,8 +167,12 @@ class ConfigView:
 
     def of_broker(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
         """The settings of this broker: all, or those of `names` that exist."""
-        wanted = self._file if names is None else [name for name in names if name in self._file]
-        return [self._broker_entry(self._file[name]) for name in sorted(wanted)]
+        known = self._file.keys() | {name for name, ours in _DERIVED.items() if ours in self._file}
+        wanted = known if names is None else [name for name in names if name in known]
+        return [
+            self._derived_entry(name) if name in _DERIVED else self._broker_entry(self._file[name])
+            for name in sorted(wanted)
+        ]
 
     def of_all_brokers(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
         """Only the settings that were changed for all brokers at run time."""
@@ -200,6 +210,22 @@ class ConfigView:
             synonyms=synonyms,
             config_type=setting.config_type,
             documentation=setting.documentation,
+        )
+
+    def _derived_entry(self, name: str) -> DescribeConfigsResourceResult:
+        """Never a run-time value: tools send those back when they change another setting."""
+        ours, factor = OTHER_NAMES[name]
+        entry = self._broker_entry(self._file[ours])
+        value = str(min(int(entry.value or 0) // factor, _INT_MAX))  # -1 stays -1
+        source = max(entry.config_source, _FROM_BROKER)
+        return DescribeConfigsResourceResult(
+            name=name,
+            value=value,
+            read_only=True,
+            config_source=source,
+            synonyms=[DescribeConfigsSynonym(name, value, source)],
+            config_type=ConfigType.INT.value,
+            documentation=f"Derived from {ours}, for tools that read this name.",
         )
 
     def _synonyms(self, name: str, default: str | None) -> Synonyms:

@@ -164,6 +164,7 @@ def _result(
     return CreatableTopicResult(
         name=result.name,
         topic_id=result.topic_id,
+        error_message=None,
         num_partitions=result.partition_count,
         replication_factor=result.replication_factor,
         configs=[

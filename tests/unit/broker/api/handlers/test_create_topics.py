@@ -29,7 +29,7 @@ def test_a_topic_is_forwarded_and_reported_as_it_was_created(
         )
     ]
     (result,) = response.topics
-    assert (result.name, result.error_code) == ("t", 0)
+    assert (result.name, result.error_code, result.error_message) == ("t", 0, None)
     if version >= 5:
         assert (result.num_partitions, result.replication_factor) == (3, 2)
         assert [(c.name, c.value, c.config_source) for c in result.configs or ()] == [

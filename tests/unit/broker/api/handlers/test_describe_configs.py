@@ -141,6 +141,20 @@ def test_a_broker_tells_its_settings_and_no_secret(fake_broker: FakeBroker) -> N
     assert [c.name for c in call(fake_broker, BROKER, "1", ["node.id"]).configs] == ["node.id"]
 
 
+@pytest.mark.parametrize(
+    ("retention_ms", "hours", "source"),
+    [(None, "168", 5), ("86400000", "24", 4), ("-1", "-1", 4), (str(2**62), str(2**31 - 1), 4)],
+)
+def test_the_retention_in_hours_follows_the_value_that_applies(
+    fake_broker: FakeBroker, retention_ms: str | None, hours: str, source: int
+) -> None:
+    if retention_ms is not None:
+        fake_broker.state.configs["broker", "1"] = {"log.retention.ms": retention_ms}
+    (config,) = call(fake_broker, BROKER, "1", ["log.retention.hours"]).configs
+    assert (config.value, config.config_source, config.read_only) == (hours, source, True)
+    assert config in call(fake_broker, BROKER, "1").configs
+
+
 def test_a_broker_responds_for_itself_alone(fake_broker: FakeBroker) -> None:
     fake_broker.state.brokers[2] = SimpleNamespace(fenced=False)  # type: ignore[assignment]
     assert call(fake_broker, BROKER, "2").error_code == ErrorCode.INVALID_REQUEST
