@@ -119,7 +119,7 @@ class AddressSettings:
         voters: dict[int, Address] = {}
         for text in self.controller_quorum_voters:
             identity, _, where = text.partition("@")
-            if not identity.isdigit() or not where:
+            if not identity.isdecimal() or not where:
                 raise ConfigError(f"controller.quorum.voters: expected id@host:port, not '{text}'")
             if int(identity) in voters:
                 raise ConfigError(

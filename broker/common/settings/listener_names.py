@@ -37,9 +37,10 @@ def of_file(name: str, known: Mapping[str, SettingSpec]) -> OwnSetting | None:
     return OwnSetting(listener.upper(), spec) if spec is not None and spec.per_listener else None
 
 
-def is_setting(name: str, known: Mapping[str, SettingSpec]) -> bool:
-    """Whether `name` is a setting, be it of the node or of one listener."""
-    return name in known or of_file(name, known) is not None
+def spec_of(name: str, known: Mapping[str, SettingSpec]) -> SettingSpec | None:
+    """The setting that `name` sets for the node or for one listener; None if there is none."""
+    own = of_file(name, known)
+    return known.get(name) if own is None else own.spec
 
 
 def of_variables(

@@ -9,7 +9,6 @@ variable, and the allowed values.
 from __future__ import annotations
 
 import dataclasses
-import difflib
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -31,7 +30,8 @@ from ottla.core.broker_configs import TOPIC_DEFAULTS
 from ottla.core.config_spec import ConfigType
 from ottla.core.errors import ConfigError
 from ottla.core.redaction import HIDDEN, without_secrets
-from ottla.core.units import setting_value
+from ottla.core.similar_names import did_you_mean
+from ottla.core.units import parse_duration_ms, setting_value
 from storage.setting_fields import (
     LISTENER_VALUES_FIELD,
     TOPIC_DEFAULTS_FIELD,
@@ -89,22 +89,22 @@ def load(
         where = f"{file_name}, line {toml_text.line_of(text, name)}"
         of_listener = listener_names.of_file(name, known)
         if of_listener is not None:
-            own[of_listener] = _read_with_unit(of_listener.spec, value, where)
+            own[of_listener] = read_with_unit(of_listener.spec, value, where)
             sources[of_listener.name] = where
             continue
         if name not in known:
             raise ConfigError(f"{where}: unknown setting '{name}'{_suggestion(name, known)}")
-        found[name] = _read_with_unit(known[name], value, where)
+        found[name] = read_with_unit(known[name], value, where)
         sources[name] = where
     variables = {environment_name(name): name for name in known}
     for variable in sorted(environment.keys() & variables.keys()):
         name = variables[variable]
-        found[name] = _read_with_unit(known[name], _unwrapped(environment[variable]), variable)
+        found[name] = read_with_unit(known[name], unwrapped(environment[variable]), variable)
         sources[name] = variable
     variables_of_listeners = dict(listener_names.of_variables(environment, known))
     for variable, of_listener in variables_of_listeners.items():
-        value = _unwrapped(environment[variable])
-        own[of_listener] = _read_with_unit(of_listener.spec, value, variable)
+        value = unwrapped(environment[variable])
+        own[of_listener] = read_with_unit(of_listener.spec, value, variable)
         sources[of_listener.name] = variable
     for spec in known.values():
         if spec.required and spec.name not in found:
@@ -119,13 +119,41 @@ def load(
         and variable not in variables
         and variable not in variables_of_listeners
     )
+    _refuse_other_units(
+        {variable: unwrapped(environment[variable]) for variable in unknown},
+        [spec for name, spec in known.items() if name not in found],
+    )
     # Fields made by value_of() have no default of their own. Topics have theirs elsewhere.
     defaults = {name: spec.default for name, spec in known.items() if name not in TOPIC_DEFAULTS}
     settings = settings_type(**_arguments(settings_type, {**defaults, **found}, own))
     return Loaded(settings, sources, unknown, own)
 
 
-def _read_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
+def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]) -> None:
+    """ConfigError for a variable such as OTTLA_LOG_RETENTION_HOURS, unless it equals the default.
+
+    Ignoring it deletes records too early. So can applying it, on a node that has run without it.
+    """
+    by_stem = {
+        environment_name(spec.name).rpartition("_")[0]: spec
+        for spec in unset
+        if re.search(r"\.(retention|roll|roll\.jitter)\.(ms|minutes)$", spec.name)
+    }
+    faults = []
+    for variable, value in unknown.items():
+        stem, _, unit = variable.rpartition("_")
+        spec = by_stem.get(stem)
+        if spec is None or not value or not parse_duration_ms(f"1{unit}"):
+            continue
+        time = f"{value}{unit.lower()}" if re.fullmatch(r"\+?[\d.]+", value) else value
+        default_ms = parse_duration_ms(f"{spec.default}{spec.name.rpartition('.')[2]}")
+        if default_ms is None or parse_duration_ms(time) != default_ms:
+            faults.append(f"{variable} is no setting; write {environment_name(spec.name)}={time}")
+    if faults:
+        raise ConfigError("; ".join(faults))
+
+
+def read_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
     """Files and variables may have "7d" or "1GiB". Requests may not, since Kafka refuses units."""
     try:
         value = setting_value(spec.name, value) if isinstance(value, str) else value
@@ -199,7 +227,7 @@ def _phrase(documentation: str) -> str:
     return first[:1].lower() + first[1:]
 
 
-def _unwrapped(value: str) -> str:
+def unwrapped(value: str) -> str:
     """A variable's value without what a file of variables put around it."""
     value = value.strip()
     if len(value) >= 2 and value[0] == value[-1] and value[0] in "\"'":
@@ -208,8 +236,8 @@ def _unwrapped(value: str) -> str:
 
 
 def _suggestion(name: str, known: Iterable[str]) -> str:
-    close = difflib.get_close_matches(name.lower(), known, n=3, cutoff=0.6)
-    return f"; did you mean {' or '.join(close)}?" if close else ""
+    question = did_you_mean(name.lower(), known, count=3)
+    return f"; {question}" if question else ""
 
 
 _TRUE: Final = frozenset({"true", "1", "yes", "on"})
@@ -298,8 +326,8 @@ def remarks(environment: Mapping[str, str], names: Iterable[str]) -> tuple[str, 
         why = missing_effect(variable.removeprefix("OTTLA_").lower().replace("_", "."))
         if why is not None:
             lacking.setdefault(why, []).append(variable)
-        elif close := difflib.get_close_matches(variable, known, n=1, cutoff=_ALIKE_MIN):
-            found.append(f"{variable} is ignored; did you mean {close[0]}?")
+        elif question := did_you_mean(variable, known, cutoff=_ALIKE_MIN):
+            found.append(f"{variable} is ignored; {question}")
     found += [f"{', '.join(given)} without effect: {why}" for why, given in lacking.items()]
     of_kafka = [
         variable

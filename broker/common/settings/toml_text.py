@@ -23,6 +23,13 @@ def parse(text: str, file_name: str) -> dict[str, Any]:
         raise ConfigError(f"{file_name} is not valid TOML: {error}{_typed(text, error)}") from None
 
 
+def assignment(name: str, value: str) -> str:
+    """The line that sets `name` to the text `value`."""
+    escaped = value.replace("\\", "\\\\").replace('"', '\\"')
+    text = "".join(one if one.isprintable() else f"\\U{ord(one):08X}" for one in escaped)
+    return f'{name} = "{text}"'
+
+
 def is_toml(text: str) -> bool:
     """Whether `text` can be parsed at all."""
     try:

@@ -6,6 +6,7 @@ places.py          the same for addresses and folders
 exposure.py        who may reach the console and the HTTP API
 memory.py          the defaults that follow from the memory limit
 live.py            the same under what was changed at run time
+kafka/             the same from a configuration of Apache Kafka
 """
 
 from __future__ import annotations

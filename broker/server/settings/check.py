@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 
 from broker.api.network.proxy_protocol import TRUSTED_PROXIES
 from broker.api.network.settings import ClientListener
@@ -25,6 +27,50 @@ def validate(settings: NodeSettings, *, tries_grpc: bool = False) -> list[str]:
 
     `tries_grpc` adds a check that a node makes when it starts. The process may not fork afterwards.
     """
+    checks = _checks(settings, reads_files=True, tries_grpc=tries_grpc)
+    return [*settings.remarks, *(warning for check in checks for warning in check() or ())]
+
+
+def all_faults(settings: NodeSettings) -> list[str]:
+    """The error of each check of `validate` that fails, without the checks that read files."""
+    faults = []
+    for check in _checks(settings, reads_files=False, tries_grpc=False):
+        try:
+            check()
+        except ConfigError as error:
+            faults.append(str(error))
+    return faults
+
+
+def _checks(
+    settings: NodeSettings, *, reads_files: bool, tries_grpc: bool
+) -> Iterator[Callable[[], list[str] | None]]:
+    """Each check raises ConfigError, or returns its warnings."""
+    for check in (_check_cluster_id, _check_topics, _require_values, _validate_identity):
+        yield partial(check, settings)
+    if settings.identity.is_broker:
+        yield partial(_require_controllers, settings)
+        yield partial(_validate_client_listeners, settings)
+        listeners = []
+        with contextlib.suppress(ConfigError):  # the previous check reports it
+            listeners = settings.client_listeners()
+        for listener in listeners:
+            yield partial(_validate_client_listener, settings, listener, reads_files)
+        yield settings.access.warnings
+        yield partial(_validate_proxies, settings)
+        yield settings.delegation_tokens.warnings
+        yield partial(_check_groups, settings)
+    yield partial(_check_heartbeats, settings)
+    yield partial(_validate_internal_listeners, settings, reads_files, tries_grpc)
+    yield partial(_validate_http, settings, reads_files)
+    yield partial(_check_advertised_internal, settings)
+    yield partial(check_places, settings)
+    if reads_files:
+        yield partial(check_folders, settings.identity)
+        yield partial(check_archive, settings)
+
+
+def _check_cluster_id(settings: NodeSettings) -> None:
     try:
         uuid_from_text(settings.cluster_id)
     except ValueError:
@@ -32,14 +78,19 @@ def validate(settings: NodeSettings, *, tries_grpc: bool = False) -> list[str]:
             f"cluster.id must be 22 characters of URL-safe base64, not '{settings.cluster_id}'; "
             "make one with 'ottla-server --new-cluster-id'"
         ) from None
+
+
+def _check_topics(settings: NodeSettings) -> None:
     fault = topic_configs_fault(settings.control.topic_defaults)
     if fault is not None:
         raise ConfigError(f"defaults of topics: {fault}")
     fault = settings.audit.fault()
     if fault is not None:
         raise ConfigError(fault)
-    _require_values(settings)
-    warnings = list(settings.remarks)
+
+
+def _validate_identity(settings: NodeSettings) -> list[str]:
+    warnings = []
     if settings.identity.rack is not None and has_placeholder(settings.identity.rack):
         warnings.append(
             f"broker.rack: '{settings.identity.rack}' is a placeholder that was not filled in: all "
@@ -50,29 +101,37 @@ def validate(settings: NodeSettings, *, tries_grpc: bool = False) -> list[str]:
             f"node {settings.node_id} has the role controller but is not among "
             "controller.quorum.voters; add it as id@host:port of its raft.listener"
         )
-    if settings.identity.is_broker:
-        if not settings.addresses.controllers():
-            raise ConfigError(
-                "controller.quorum.bootstrap.servers is empty; name the internal listeners of the "
-                "controllers"
-            )
-        warnings += _validate_client_listeners(settings)
-        warnings += settings.access.warnings()
-        warnings += _validate_proxies(settings)
-        warnings += settings.delegation_tokens.warnings()
-        if settings.groups.min_session_timeout_ms > settings.groups.max_session_timeout_ms:
-            raise ConfigError(
-                "group.min.session.timeout.ms must not exceed group.max.session.timeout.ms"
-            )
-        if settings.groups.share_heartbeat_interval_ms >= settings.groups.share_session_timeout_ms:
-            raise ConfigError(
-                "group.share.heartbeat.interval.ms must be below group.share.session.timeout.ms"
-            )
+    return warnings
+
+
+def _require_controllers(settings: NodeSettings) -> None:
+    if not settings.addresses.controllers():
+        raise ConfigError(
+            "controller.quorum.bootstrap.servers is empty; name the internal listeners of the "
+            "controllers"
+        )
+
+
+def _check_groups(settings: NodeSettings) -> None:
+    if settings.groups.min_session_timeout_ms > settings.groups.max_session_timeout_ms:
+        raise ConfigError(
+            "group.min.session.timeout.ms must not exceed group.max.session.timeout.ms"
+        )
+    if settings.groups.share_heartbeat_interval_ms >= settings.groups.share_session_timeout_ms:
+        raise ConfigError(
+            "group.share.heartbeat.interval.ms must be below group.share.session.timeout.ms"
+        )
+
+
+def _check_heartbeats(settings: NodeSettings) -> None:
     if settings.control.heartbeat_ms * 2 > settings.controller.lease_ms:
         raise ConfigError(
             "broker.heartbeat.interval.ms must be at most half of broker.session.timeout.ms"
         )
-    warnings += _validate_internal_listeners(settings, tries_grpc)
+
+
+def _validate_http(settings: NodeSettings, reads_files: bool) -> list[str]:
+    warnings = []
     http = settings.addresses.http()
     token = settings.web.metrics_token
     if token is not None and not re.fullmatch(r"[!-~]{16,}", token.strip()):
@@ -85,16 +144,18 @@ def validate(settings: NodeSettings, *, tries_grpc: bool = False) -> list[str]:
             f"http.listener on {http} is open to anyone who reaches it: names of topics and "
             "groups, and how much is written and read, can be seen there; set http.metrics.token"
         )
-    if http is not None and settings.identity.is_broker:
+    if http is not None and settings.identity.is_broker and reads_files:
         warnings += exposure_of(settings).warnings
+    return warnings
+
+
+def _check_advertised_internal(settings: NodeSettings) -> None:
     internal = settings.addresses.advertised_internal()
     if settings.identity.is_broker and is_wildcard(internal.host):
         raise ConfigError(
             f"advertised.internal.listener: other nodes cannot dial '{internal}'; set it to a host "
             "name or address of this machine that they can reach"
         )
-    warnings += [*check_places(settings), *check_folders(settings.identity)]
-    return warnings + check_archive(settings)
 
 
 def _require_values(settings: NodeSettings) -> None:
@@ -170,9 +231,6 @@ def _validate_client_listeners(settings: NodeSettings) -> list[str]:
             "listeners: clients are served on the listener CONTROLLER; if only controllers should "
             "use it, remove it, since they speak on internal.listener and raft.listener"
         )
-    for one in settings.client_listeners():
-        host = advertised[one.bound.name].address.host
-        warnings += _validate_client_listener(settings, one, host)
     return warnings
 
 
@@ -186,9 +244,8 @@ def _check_listener_names(settings: NodeSettings, bound: Mapping[str, ListenerAd
 
 
 def _validate_client_listener(
-    settings: NodeSettings, listener: ClientListener, host: str
+    settings: NodeSettings, listener: ClientListener, reads_files: bool
 ) -> list[str]:
-    """`host` is where clients connect."""
     bound, tls = listener.bound, listener.tls
     where = f"listener {bound.name} on {bound.address}"
     is_open = not is_loopback(bound.address.host)
@@ -201,15 +258,21 @@ def _validate_client_listener(
         )
     if bound.uses_sasl and "OAUTHBEARER" in listener.sasl.mechanisms:
         proxies = settings.network.proxies.networks(settings.of_listeners.get(bound.name, {}))
-        warnings += check_tokens(listener.sasl.oauth, bound.name, is_open=is_open or bool(proxies))
+        warnings += check_tokens(
+            listener.sasl.oauth,
+            bound.name,
+            is_open=is_open or bool(proxies),
+            reads_files=reads_files,
+        )
     if bound.uses_tls:
         if not tls.certificate or not tls.key:
             raise ConfigError(
                 f"listener {bound.name} uses {bound.security_protocol}: set "
                 "ssl.certificate.location and ssl.key.location to PEM files"
             )
-        _require_files("ssl", certificate=tls.certificate, key=tls.key, ca=tls.authority)
-        warnings += tls.check(host)
+        if reads_files:
+            _require_files("ssl", certificate=tls.certificate, key=tls.key, ca=tls.authority)
+            warnings += tls.check(listener.advertised_host)
         if is_open and not bound.uses_sasl and tls.client_auth != "required":
             warnings.append(
                 f"{where} encrypts, but does not authenticate clients: anyone who reaches it can "
@@ -231,14 +294,19 @@ def _validate_client_listener(
     return warnings
 
 
-def _validate_internal_listeners(settings: NodeSettings, tries_grpc: bool) -> list[str]:
+def _validate_internal_listeners(
+    settings: NodeSettings, reads_files: bool, tries_grpc: bool
+) -> list[str]:
     certificate, key = settings.node_tls.certificate, settings.node_tls.key
     authority = settings.node_tls.authority
     migration = settings.node_tls.migration
     warnings = []
     if certificate and key and authority:
-        _require_files("internal.ssl", certificate=certificate, key=key, ca=authority)
-        warnings += check_node_tls(settings.node_tls, settings.own_node(), tries_grpc=tries_grpc)
+        if reads_files:
+            _require_files("internal.ssl", certificate=certificate, key=key, ca=authority)
+            warnings += check_node_tls(
+                settings.node_tls, settings.own_node(), tries_grpc=tries_grpc
+            )
         if migration == "none":
             return warnings
     elif (

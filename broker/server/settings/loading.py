@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
+import socket
 from dataclasses import replace
 
 from broker.common.settings.declared import declared
-from broker.common.settings.kafka import comparison, is_kafka_file, unknown_names
+from broker.common.settings.kafka import is_kafka_file, unknown_names
 from broker.common.settings.loading import Loaded, load, remarks
-from broker.common.settings.toml_text import is_toml
 from broker.server.settings import NodeSettings
 from ottla.core.errors import ConfigError
 from ottla.core.text_files import read_text_file
-from storage.setting_fields import environment_name
 
 
 def load_node_settings(path: str, environment: dict[str, str]) -> Loaded[NodeSettings]:
@@ -27,23 +26,14 @@ def load_node_settings(path: str, environment: dict[str, str]) -> Loaded[NodeSet
             environment=environment,
         )
     except ConfigError as error:
-        if not is_toml(text) and is_kafka_file(text, path):
-            raise ConfigError(comparison(text, path, names, _value_fault)) from None
-        hints = [*unknown_names(text, names), *remarks(environment, names)]
+        if is_kafka_file(text, path):
+            from broker.server.settings.kafka.report import report
+
+            raise ConfigError(report(text, path, socket.gethostname())) from None
+        others = {
+            name: one for name, one in environment.items() if f"{name} is no " not in str(error)
+        }
+        hints = [*unknown_names(text, names), *remarks(others, names)]
         raise ConfigError("; ".join([str(error), *hints])) from None
     said = remarks(environment, names)
     return replace(loaded, settings=replace(loaded.settings, remarks=said)) if said else loaded
-
-
-def _value_fault(name: str, value: str) -> str | None:
-    """Why `value` of the setting `name` is refused, with all others at their defaults."""
-    needed = {"OTTLA_NODE_ID": "1", "OTTLA_CLUSTER_ID": "x"}
-    try:
-        settings = load(
-            NodeSettings, environment={**needed, environment_name(name): value}
-        ).settings
-        settings.addresses.client_listeners()
-        settings.addresses.advertised()
-    except ConfigError as error:
-        return str(error).removeprefix(f"{environment_name(name)}: ").removeprefix(f"{name}: ")
-    return None

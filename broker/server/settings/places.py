@@ -11,7 +11,15 @@ from broker.common.addresses import Address, has_placeholder, ip_address, is_loo
 from broker.common.settings.node import IdentitySettings
 from broker.server.settings import NodeSettings
 from ottla.core.errors import ConfigError
-from storage.names import parse_folder
+from storage.names import STOP_MARK, parse_folder
+
+_KAFKA_FILES = (
+    ".kafka_cleanshutdown",
+    "__cluster_metadata-0",
+    "bootstrap.checkpoint",
+    "recovery-point-offset-checkpoint",
+    "replication-offset-checkpoint",
+)
 
 
 def check_places(settings: NodeSettings) -> list[str]:
@@ -150,9 +158,10 @@ def check_folders(settings: IdentitySettings) -> list[str]:
     if settings.is_broker:
         named += [("log.dirs", folder) for folder in settings.log_dirs]
     for name, folder in named:
-        fault = _name_fault(folder)
+        fault = name_fault(folder)
         if fault is not None and not os.path.lexists(folder):
             raise ConfigError(f"{name}: '{folder}' {fault}")
+        refuse_kafka_data(name, folder)
     if not settings.is_broker:
         return []
     real = [(name, folder, os.path.realpath(folder)) for name, folder in named]
@@ -181,6 +190,20 @@ def check_folders(settings: IdentitySettings) -> list[str]:
     return warnings
 
 
+def refuse_kafka_data(setting: str, folder: str) -> None:
+    """ConfigError if only Apache Kafka has used `folder`. A broker would set its topics aside."""
+
+    def contains(*names: str) -> bool:
+        return any(os.path.exists(os.path.join(folder, name)) for name in names)
+
+    if contains(*_KAFKA_FILES) and not contains(STOP_MARK, "voter.mark"):
+        raise ConfigError(
+            f"{setting}: '{folder}' contains data of Apache Kafka, which Ottla cannot use in "
+            f"place; choose an empty folder, and copy the data with 'ottla restore --from-kafka "
+            f"{folder}'"
+        )
+
+
 def check_archive(settings: NodeSettings) -> list[str]:
     """The same for an archive in a folder. A missing folder only warns: a broker serves without."""
     if settings.archive.url is None or not settings.identity.is_broker:
@@ -190,7 +213,7 @@ def check_archive(settings: NodeSettings) -> list[str]:
     folder = parse_url(settings.archive.url)
     if not isinstance(folder, str):
         return []
-    fault = _name_fault(folder)
+    fault = name_fault(folder)
     if fault is not None and not os.path.lexists(folder):
         raise ConfigError(f"ottla.archive.url: the folder {fault}")
     archive = os.path.realpath(folder)
@@ -207,7 +230,7 @@ def check_archive(settings: NodeSettings) -> list[str]:
     ]
 
 
-def _name_fault(folder: str) -> str | None:
+def name_fault(folder: str) -> str | None:
     """What was meant to become another name before it came here."""
     if folder[:1] in ("'", '"') or folder[-1:] in ("'", '"'):
         return "has quotes, which a shell or a compose file has kept; remove them"

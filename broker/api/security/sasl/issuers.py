@@ -58,7 +58,9 @@ def _read(path: str, first: OAuthSettings) -> OAuthSettings:
     return with_values(shared, own)
 
 
-def check_tokens(settings: OAuthSettings, listener: str, *, is_open: bool) -> list[str]:
+def check_tokens(
+    settings: OAuthSettings, listener: str, *, is_open: bool, reads_files: bool = True
+) -> list[str]:
     """Refuse what cannot work (ConfigError), and return warnings of what is dangerous.
 
     `is_open`: other machines can reach the listener. Addresses are not tried, since the identity
@@ -79,11 +81,12 @@ def check_tokens(settings: OAuthSettings, listener: str, *, is_open: bool) -> li
             f"listener {listener} offers OAUTHBEARER: set {_SOURCE} to the address of the public "
             "keys of your identity provider"
         )
-    issuers = issuers_of(settings)
+    issuers = issuers_of(settings) if reads_files else [settings]
     for one in issuers:
         _check_claims(one)
         if one.keys_source:
             _check_expected(one, listener)
+        if one.keys_source and reads_files:
             warnings += _check_keys(one.keys_source, one.keys_authority)
     return warnings + [
         f"the issuers {one.issuer} and {other.issuer} can name each other's users or groups; give "

@@ -1,5 +1,6 @@
 """Settings of Apache Kafka that somebody gives to Ottla."""
 
+import re
 import tomllib
 from pathlib import Path
 
@@ -50,19 +51,25 @@ def test_kafkas_file_is_compared_setting_by_setting(tmp_path: Path) -> None:
     assert "is a settings file of Apache Kafka" in first
     assert last.startswith("error: ")  # as every failure of ottla-server ends
     needless = lines.index("# Not needed in Ottla:")
-    impossible = lines.index("# Not possible in Ottla:")
+    impossible = next(at for at, line in enumerate(lines) if line.startswith("# Problems"))
     assert "log.retention.ms = 604800000" in lines[:needless]
     assert 'listener.name.plaintext.ssl.client.auth = "none"' in lines[:needless]
     assert any("authorizer.class.name" in line for line in lines[:needless])
-    for name in ("controller.listener.names", "num.network.threads", "zookeeper.connect"):
+    for name in (
+        "controller.listener.names",
+        "num.network.threads",
+        "zookeeper.connect",
+        "no.such.setting",
+    ):
         assert any(name in line for line in lines[needless:impossible]), name
-    for name in ("log.cleanup.policy", "principal.builder.class", "no.such.setting"):
+    for name in ("log.cleanup.policy", "principal.builder.class"):
         assert any(name in line for line in lines[impossible:]), name
     assert "secret" not in message
 
 
 def test_the_comparison_is_a_file_that_only_lacks_a_cluster_id(tmp_path: Path) -> None:
-    lines = comparison(tmp_path).splitlines()[1:-1]
+    solved = re.sub(r"(log.cleanup|principal.builder).*", "", SERVER_PROPERTIES)
+    lines = comparison(tmp_path, solved).splitlines()[1:-1]
     file = tmp_path / "node.toml"
     file.write_text(
         "\n".join(lines).replace('cluster.id = ""', 'cluster.id = "AAAAAAAAAAAAAAAAAAAAAQ"')

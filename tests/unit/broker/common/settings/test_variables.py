@@ -55,3 +55,30 @@ def test_what_ottla_does_not_need_is_no_remark() -> None:
 def test_a_node_with_variables_of_kafka_alone_learns_how_ottlas_are_called() -> None:
     with pytest.raises(ConfigError, match=r"'node.id' is missing .*KAFKA_NODE_ID: variables that"):
         load_node_settings("", {"KAFKA_NODE_ID": "1"})
+
+
+@pytest.mark.parametrize(
+    ("variable", "value", "applied"),
+    [
+        ("OTTLA_LOG_RETENTION_HOURS", "8760", "log.retention.ms = 31536000000"),
+        ("OTTLA_LOG_RETENTION_HOURS", "-1", "log.retention.ms = -1"),
+        ("OTTLA_LOG_RETENTION_MINUTES", "'90'", "log.retention.ms = 5400000"),
+        ("OTTLA_LOG_RETENTION_DAYS", "30", "log.retention.ms = 2592000000"),
+        ("OTTLA_LOG_ROLL_HOURS", "1", "log.roll.ms = 3600000"),
+        ("OTTLA_OFFSETS_RETENTION_HOURS", "2", "offsets.retention.minutes = 120"),
+    ],
+)
+def test_a_time_in_another_unit_is_refused_with_advice_that_keeps_the_time(
+    variable: str, value: str, applied: str
+) -> None:
+    with pytest.raises(ConfigError, match=variable) as refused:
+        warnings(**{variable: value})
+    name, advised = str(refused.value).partition("; write ")[2].split("=")
+    assert f"{applied}  ({name})" in load_node_settings("", {**NODE, name: advised}).describe()
+
+
+def test_hours_that_would_change_nothing_are_only_a_warning() -> None:
+    (default,) = warnings(OTTLA_LOG_RETENTION_HOURS="168")
+    (overridden,) = warnings(OTTLA_LOG_RETENTION_HOURS="1", OTTLA_LOG_RETENTION_MS="-1")
+    assert default == overridden
+    assert "OTTLA_LOG_RETENTION_MS is in milliseconds" in default

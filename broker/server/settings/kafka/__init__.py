@@ -1,0 +1,13 @@
+"""Converts the whole configuration of a Kafka node into Ottla's settings. Pure.
+
+    variables.py     Kafka's properties from the variables of its container images
+    conversion.py    `convert`: the order of the steps, single values, and the final check
+    draft.py         the state that the steps share
+    listeners.py     the listeners of clients
+    quorum.py        the roles, the controllers, and the listeners between nodes
+    security.py      certificates, SASL, users and the authorizer
+    report.py        a conversion as the text of a settings file
+
+A result without problems passes every check of a node that reads no file, and is not less safe than
+its source. No problem or note contains a secret.
+"""

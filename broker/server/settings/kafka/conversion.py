@@ -1,0 +1,214 @@
+"""Converts Kafka's properties into Ottla's settings, and checks the result as a node would."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from broker.common.settings.declared import declared
+from broker.common.settings.kafka import OTHER_NAMES, explanation
+from broker.common.settings.listener_names import spec_of
+from broker.common.settings.loading import load, read_with_unit, unwrapped
+from broker.common.settings.toml_text import assignment
+from broker.server.settings import NodeSettings
+from broker.server.settings.check import all_faults
+from broker.server.settings.kafka.draft import Draft
+from broker.server.settings.kafka.listeners import convert_listeners
+from broker.server.settings.kafka.quorum import convert_quorum
+from broker.server.settings.kafka.security import convert_security
+from broker.server.settings.kafka.variables import ONE_BROKER
+from broker.server.settings.places import name_fault
+from ottla.core.errors import ConfigError
+from ottla.core.identifiers import NIL_UUID, uuid_text
+from ottla.core.redaction import without_secrets
+from storage.setting_fields import SettingSpec, environment_name
+
+ANY_CLUSTER_ID: Final = uuid_text(NIL_UUID)
+"""Replaces a missing cluster.id, so that the other settings can be checked."""
+_PLACEHOLDER: Final = re.compile(r"\$\{.*\}|\{\{.*\}\}")
+_PRINTABLE_NAME: Final = re.compile(r"port|[a-z]+(\.[\w-]+)+")
+"""Any other name may be a line of a password or key whose backslash is missing."""
+
+
+@dataclass(frozen=True, slots=True)
+class Conversion:
+    """No node may start with `settings` while there are `problems`."""
+
+    settings: Mapping[str, str] = field(repr=False)
+    """By Ottla's names. Contains the secrets."""
+    users: Mapping[str, str] = field(repr=False)
+    """The password of each user that the source defines."""
+    problems: tuple[str, ...]
+    notes: tuple[str, ...]
+    unused: tuple[str, ...]
+    """Sentences that name the dropped settings, with the reason."""
+
+    def environment(self) -> dict[str, str]:
+        """The settings as a node's variables."""
+        return {
+            environment_name(name): value if unwrapped(value) == value else f'"{value}"'
+            for name, value in self.settings.items()
+        }
+
+
+def convert(
+    properties: Mapping[str, str],
+    *,
+    hostname: str | None = None,
+    defaults: Mapping[str, str] | None = None,
+    overrides: Mapping[str, str] | None = None,
+    guesses_lone_broker: bool = True,
+) -> Conversion:
+    """Convert the configuration of one node. Ottla's own settings among `properties` are kept.
+
+    A listener without a host advertises `hostname`. `defaults` are Ottla's settings for what the
+    source leaves open, and `overrides` replace the source's. With `guesses_lone_broker`, a broker
+    of ZooKeeper that shows no sign of other brokers becomes a cluster of one node.
+    """
+    draft = Draft({name: value.strip() for name, value in (properties or ONE_BROKER).items()})
+    _convert_names_and_units(draft)
+    _convert_special_values(draft)
+    draft.values = {**(defaults or {}), **draft.values, **(overrides or {})}
+    _convert_cluster_id(draft)
+    listeners = convert_listeners(draft, hostname)
+    convert_quorum(draft, listeners, guesses_lone_broker=guesses_lone_broker)
+    convert_security(draft, listeners.clients)
+    _convert_folders(draft)
+    for name in list(draft.values):
+        if (spec := spec_of(name, declared(NodeSettings))) is not None:
+            _check_value(draft, name, spec)
+        else:
+            _drop_unknown(draft, name)
+    _check_whole(draft)
+    unused = (f"{_names(names)}: {reason}" for reason, names in draft.unused.items())
+    return Conversion(
+        draft.values, draft.users, _lines(draft.problems), _lines(draft.notes), _lines(unused)
+    )
+
+
+def _convert_names_and_units(draft: Draft) -> None:
+    values = draft.values
+    for name in ("node.id", "broker.id", "log.dirs", "cluster.id"):
+        if values.get(name) in ("", "-1"):  # not set, for Kafka
+            del values[name]
+    if len({values[name] for name in ("node.id", "broker.id") if name in values}) > 1:
+        draft.refuse("node.id and broker.id differ; remove one")
+    for name, (ours, factor) in OTHER_NAMES.items():
+        if ours in values:
+            draft.drop(name, f"{ours} takes precedence, as in Kafka")
+        elif (value := values.pop(name, None)) is None:
+            continue
+        elif factor == 1:
+            values[ours] = value
+        elif re.fullmatch(r"[+-]?[0-9]{1,19}", value):
+            values[ours] = str(int(value) * factor)
+        else:
+            draft.refuse(f"{name} must be a whole number, not {value!r}")
+    if difference := values.pop("log.message.timestamp.difference.max.ms", None):
+        values.setdefault("log.message.timestamp.before.max.ms", difference)
+        values.setdefault("log.message.timestamp.after.max.ms", difference)
+
+
+def _convert_special_values(draft: Draft) -> None:
+    """Values and defaults that mean something else in Ottla."""
+    values = draft.values
+    for name in ("log.retention.ms", "log.retention.bytes"):
+        if draft.number(name, 0) < 0:
+            values[name] = "-1"
+    if draft.number("log.retention.ms", 1) == 0:
+        del values["log.retention.ms"]
+        draft.refuse("log.retention.*: a time of 0 deletes every record; write -1 for no limit")
+    if draft.number("queued.max.request.bytes", 1) <= 0:
+        draft.drop("queued.max.request.bytes", "Ottla always limits the waiting requests")
+    if "broker.heartbeat.interval.ms" in values:  # Ottla's default needs faster heartbeats
+        values.setdefault("broker.session.timeout.ms", "9000")
+    is_tiered = values.get("remote.log.storage.system.enable", "").lower() == "true"
+    if is_tiered and "ottla.archive.url" not in values:
+        draft.notes.append("set ottla.archive.url before you create a topic with tiered storage")
+
+
+def _convert_cluster_id(draft: Draft) -> None:
+    """Kafka accepts any text. Every node derives the same id from it."""
+    given = draft.values.get("cluster.id")
+    if given and not re.fullmatch(r"[\w-]{22}", given, re.ASCII) and not _PLACEHOLDER.search(given):
+        derived = uuid_text(hashlib.sha256(given.encode(errors="replace")).digest()[:16])
+        draft.values["cluster.id"] = derived
+        draft.notes.append(f"cluster.id must be 22 characters of base64, so it becomes {derived}")
+
+
+def _convert_folders(draft: Draft) -> None:
+    """Kafka's metadata is in the first log directory by default. Ottla's needs its own folder."""
+    folders, metadata = draft.items("log.dirs"), draft.values.get("metadata.log.dir")
+    for name, named in (("log.dirs", folders), ("metadata.log.dir", [metadata or ""])):
+        for folder in named:
+            if fault := name_fault(folder):
+                draft.refuse(f"{name}: '{folder}' {fault}", name)
+    if len(set(folders)) < len(folders):
+        draft.refuse("log.dirs names a directory twice; name each disk once")
+    if folders and draft.items("process.roles") != ["broker"] and metadata in (None, "", *folders):
+        draft.values["metadata.log.dir"] = f"{(metadata or folders[0]).rstrip('/')}-metadata"
+
+
+def _check_value(draft: Draft, name: str, spec: SettingSpec) -> None:
+    """Keep the value only if the setting allows it."""
+    value = draft.values.pop(name)
+    if not value and spec.default in (None, (), "") and name == spec.name:
+        return
+    if value.lower() in spec.choices:
+        value = value.lower()
+    if _PLACEHOLDER.search(value) and spec.name != "ssl.principal.mapping.rules":
+        if name not in draft.missing:
+            draft.refuse(
+                f"{name} has a placeholder, which Ottla does not fill in; write the value", name
+            )
+        return
+    try:
+        read_with_unit(spec, value, name)
+    except ConfigError as error:
+        draft.refuse(str(error).replace(f"{name}: {name}", name, 1), name)
+    else:
+        draft.values[name] = value
+
+
+def _drop_unknown(draft: Draft, name: str) -> None:
+    base, _, ending = name.rpartition(".")
+    is_setting = base in (*declared(NodeSettings), *OTHER_NAMES, "client.users", "client.passwords")
+    if re.fullmatch(r"KAFKA_[A-Z0-9_]+", name):  # see variables.py
+        draft.refuse(
+            f"{name}: whether Kafka applies this variable depends on its image; set it once, "
+            "with the same prefix as the others (KAFKA_ or KAFKA_CFG_), or remove it"
+        )
+    elif ending in ("command", "file") and is_setting and draft.values[name]:
+        draft.refuse(f"{name}: Ottla does not read values from a {ending}; set {base} itself")
+    else:
+        draft.drop(name, explanation(name) or "Ottla has no such setting")
+    draft.values.pop(name, None)
+
+
+def _check_whole(draft: Draft) -> None:
+    required = {"node.id": "1", "cluster.id": ANY_CLUSTER_ID}
+    for name in required:
+        if name not in draft.values and name not in draft.missing:
+            draft.refuse(f"{name} is missing; set it")
+    text = "\n".join(assignment(*one) for one in (required | draft.values).items())
+    with draft.collecting():
+        for fault in all_faults(load(NodeSettings, text=text).settings):
+            if draft.missing.isdisjoint(re.findall(r"[\w.]+", fault)):
+                draft.refuse(fault)
+
+
+def _names(names: list[str]) -> str:
+    printable = [name for name in names if _PRINTABLE_NAME.fullmatch(name)]
+    hidden = len(names) - len(printable)
+    return ", ".join(printable + [f"{hidden} with an unusual name"] * bool(hidden))
+
+
+def _lines(sentences: Iterable[str]) -> tuple[str, ...]:
+    """Each sentence once, on one line, without secrets."""
+    return tuple(
+        "".join(one if one.isprintable() else ascii(one)[1:-1] for one in without_secrets(sentence))
+        for sentence in dict.fromkeys(sentences)
+    )

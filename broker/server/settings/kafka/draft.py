@@ -1,0 +1,50 @@
+"""A conversion in progress."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from ottla.core.errors import ConfigError
+
+
+@dataclass(slots=True)
+class Draft:
+    """The steps rewrite `values` from Kafka's properties into Ottla's settings."""
+
+    values: dict[str, str]
+    users: dict[str, str] = field(default_factory=dict)
+    problems: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    unused: dict[str, list[str]] = field(default_factory=dict)
+    """The names of dropped settings, by the reason."""
+    missing: set[str] = field(default_factory=set)
+    """Settings that a reported problem leaves open. The final check does not report them again."""
+
+    def items(self, name: str) -> list[str]:
+        """The entries of a list with commas."""
+        return [one.strip() for one in self.values.get(name, "").split(",") if one.strip()]
+
+    def number(self, name: str, default: int) -> int:
+        """A whole number, or else `default`. A later step reports a wrong value."""
+        try:
+            return int(self.values[name])
+        except (KeyError, ValueError):
+            return default
+
+    def drop(self, name: str, reason: str) -> None:
+        if self.values.pop(name, None) is not None:
+            self.unused.setdefault(reason, []).append(name)
+
+    def refuse(self, problem: str, *missing: str) -> None:
+        self.problems.append(problem)
+        self.missing.update(missing)
+
+    @contextlib.contextmanager
+    def collecting(self, *missing: str) -> Iterator[None]:
+        """Record a ConfigError as a problem, and continue after the block."""
+        try:
+            yield
+        except ConfigError as error:
+            self.refuse(str(error), *missing)

@@ -1,0 +1,189 @@
+"""Converts a node's roles, its controllers, and the listeners between nodes.
+
+    internal.listener of a controller     Kafka's controller listener
+    raft.listener                         the same, with the port + 500
+    internal.listener of other nodes      Kafka's inter-broker listener, with the port + 500
+
+Each node is converted alone, and all must arrive at the same voters. So the distance is fixed. It
+is not 1, 1,000 or 10,000, because many setups have their other listeners there.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from broker.common.addresses import Address, is_loopback, is_wildcard, parse_address
+from broker.common.settings.addresses import AddressSettings
+from broker.server.settings.kafka.draft import Draft
+from broker.server.settings.kafka.listeners import Listeners
+from ottla.core.errors import ConfigError
+
+_PORT_DISTANCE: Final = 500
+_LOOPBACK: Final = "127.0.0.1"
+_VOTERS: Final = "controller.quorum.voters"
+_BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"
+_CERTIFICATE: Final = "internal.ssl.certificate.location"
+_OFFSETS_FACTOR: Final = "offsets.topic.replication.factor"
+_FIRST_IDS: Final = (0, 1, 1001)
+
+
+def convert_quorum(draft: Draft, listeners: Listeners, *, guesses_lone_broker: bool) -> None:
+    """A source that sets internal.listener describes its nodes in Ottla's terms, and keeps them."""
+    if "internal.listener" not in draft.values:
+        given = AddressSettings(
+            controller_quorum_voters=tuple(draft.items(_VOTERS)),
+            controller_quorum_bootstrap_servers=tuple(draft.items(_BOOTSTRAP)),
+        )
+        draft.values |= {_VOTERS: "", _BOOTSTRAP: ""}
+        with draft.collecting(_VOTERS, _BOOTSTRAP, "internal.listener", "raft.listener"):
+            _place_node(draft, listeners, given, guesses_lone_broker)
+    _check_node_security(draft, listeners)
+    if draft.items("process.roles") == ["broker"]:
+        _check_settings_of_controllers(draft)
+    else:
+        draft.values.setdefault("controller.quorum.auto.join.enable", "true")
+
+
+def _check_node_security(draft: Draft, listeners: Listeners) -> None:
+    """Allow plaintext between machines only if Kafka used it there, or if the user accepts it."""
+    hosts = []
+    for name in ("internal.listener", "raft.listener"):
+        if name in draft.values:
+            with draft.collecting(name):
+                hosts.append(parse_address(draft.values[name], name).host)
+    if draft.values.get(_CERTIFICATE):
+        return
+    is_open = not all(map(is_loopback, hosts))
+    if listeners.protects_nodes and (is_open or not hosts):  # no hosts: the voters are not known
+        draft.refuse(
+            "Kafka's nodes use TLS or SASL with each other. For that, Ottla's nodes on several "
+            "machines need certificates: "
+            f"set {_CERTIFICATE}, internal.ssl.key.location and internal.ssl.ca.location "
+            "('ottla certs' issues them), or accept open connections with allow.plaintext=true",
+            "internal.listener",
+        )
+    elif is_open:
+        draft.values.setdefault("allow.plaintext", "true")
+
+
+def _place_node(
+    draft: Draft, listeners: Listeners, given: AddressSettings, guesses_lone_broker: bool
+) -> None:
+    node_id, voters = draft.number("node.id", 1), given.voters()
+    roles = draft.items("process.roles")
+    if not roles:
+        roles = ["broker"] if voters and node_id not in voters else ["broker", "controller"]
+        draft.values["process.roles"] = ",".join(roles)
+    if "controller" not in roles:
+        _place_broker(draft, listeners, list(voters.values()) or given.controllers())
+        return
+    if not voters:
+        voters = {node_id: _lone_voter(draft, listeners, given.controllers(), guesses_lone_broker)}
+    if node_id not in voters:
+        raise ConfigError(f"{_VOTERS} lacks this controller; add it, or correct node.id")
+    _place_controller(draft, listeners, node_id, voters)
+
+
+def _place_broker(draft: Draft, listeners: Listeners, controllers: list[Address]) -> None:
+    if not controllers:
+        raise ConfigError(f"{_VOTERS} is missing; name every controller as id@host:port")
+    controllers = [_dialed(one) for one in controllers]
+    draft.values[_BOOTSTRAP] = ",".join(map(str, controllers))
+    if (between := listeners.inter_broker) is not None:
+        host, port = _beside(between.address)
+        is_local = all(is_loopback(one.host) for one in controllers)
+        public_host = _LOOPBACK if is_local else listeners.advertised_hosts[between.name]
+        _listen(draft, Address(host, port), _dialed(Address(public_host, port)))
+
+
+def _place_controller(
+    draft: Draft, listeners: Listeners, node_id: int, voters: dict[int, Address]
+) -> None:
+    voters = {voter_id: _dialed(address) for voter_id, address in voters.items()}
+    own, between = voters[node_id], listeners.inter_broker
+    if listeners.controller is not None:
+        bound = listeners.controller.address
+    else:
+        bound = Address(between.address.host if between else own.host, own.port)
+    if len(voters) == 1 and between is not None:
+        hosts = (own.host, between.address.host, listeners.advertised_hosts[between.name])
+        lacks_tls = listeners.protects_nodes and not draft.values.get(_CERTIFICATE)
+        if any(map(is_loopback, hosts)) or lacks_tls:
+            own = Address(own.host if is_loopback(own.host) else _LOOPBACK, bound.port)
+            voters = {node_id: own}
+            draft.notes.append(
+                "this node is the only controller, and accepts nodes only on loopback"
+            )
+    bound = _listen(draft, bound, own)
+    draft.values.setdefault("raft.listener", str(_beside(bound)))
+    draft.values[_VOTERS] = ",".join(f"{one}@{_beside(at)}" for one, at in voters.items())
+    draft.values[_BOOTSTRAP] = ",".join(map(str, voters.values()))
+    if len(voters) > 1:
+        draft.notes.append(f"the other controllers must also reach {_beside(own)} (raft.listener)")
+
+
+def _listen(draft: Draft, bound: Address, public: Address) -> Address:
+    """Set the internal listener, and return its address."""
+    if is_loopback(public.host):
+        bound = Address(public.host, bound.port)
+    elif not bound.host:
+        bound = Address("::" if ":" in public.host else "0.0.0.0", bound.port)
+    draft.values["internal.listener"] = str(bound)
+    if public != bound:
+        draft.values.setdefault("advertised.internal.listener", str(public))
+    return bound
+
+
+def _lone_voter(
+    draft: Draft, listeners: Listeners, bootstrap: list[Address], guesses_lone_broker: bool
+) -> Address:
+    """This node's address, if the source names no voters. ConfigError if there may be others."""
+    controller, node_id = listeners.controller, draft.number("node.id", 1)
+    used = {one.address.port for one in listeners.clients}
+    free = (port for port in range(9093, 65536) if not {port, port + _PORT_DISTANCE} & used)
+    port = controller.address.port if controller else next(free)
+    own = Address(_LOOPBACK, port)
+    factors = [
+        draft.number(name, 1) for name in draft.values if name.endswith("replication.factor")
+    ]
+    is_alone = max(factors, default=1) <= 1
+    if bootstrap:
+        own = _dialed(bootstrap[0])
+        of_nodes = filter(None, (controller, listeners.inter_broker))
+        hosts = {_LOOPBACK, *(listeners.advertised_hosts[one.name] for one in of_nodes)}
+        is_alone = len(bootstrap) == 1 and own.port == port and own.host in hosts
+    elif zookeepers := draft.items("zookeeper.connect"):
+        is_alone &= guesses_lone_broker and len(zookeepers) == 1 and node_id in _FIRST_IDS
+        is_alone &= draft.number(_OFFSETS_FACTOR, 3) == 1
+    if not is_alone:
+        raise ConfigError(
+            f"{_VOTERS} is missing, and this node may be one of several. Name the same controllers "
+            f"on every node, as in 1@host1:{port},2@host2:{port},3@host3:{port}. For a cluster of "
+            f"one node, set it to {node_id}@localhost:{port}"
+        )
+    draft.notes.append(
+        f"this node forms a cluster of its own; if it is one of several, set {_VOTERS} on each"
+    )
+    return own
+
+
+def _check_settings_of_controllers(draft: Draft) -> None:
+    """Kafka's brokers apply these settings. In Ottla, only the value of the controllers counts."""
+    advice = "in Ottla the controllers apply it; set it on every controller, and remove it here"
+    for name in ("min.insync.replicas", "default.replication.factor"):
+        if draft.number(name, 1) > 1:
+            draft.refuse(f"{name}: {advice}")
+    if draft.values.get("delete.topic.enable", "").lower() == "false":
+        draft.refuse(f"delete.topic.enable: {advice}")
+    if draft.number("num.partitions", 1) > 1:
+        draft.notes.append(f"num.partitions: {advice}")
+
+
+def _dialed(address: Address) -> Address:
+    is_local = address.host == "localhost" or is_wildcard(address.host)
+    return Address(_LOOPBACK, address.port) if is_local else address
+
+
+def _beside(address: Address) -> Address:
+    above = address.port + _PORT_DISTANCE
+    return Address(address.host, above if above <= 65535 else address.port - _PORT_DISTANCE)

@@ -1,0 +1,66 @@
+"""Prints the conversion of a server.properties as a settings file, without its secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from broker.common.settings.declared import declared
+from broker.common.settings.kafka import UNSOLVED
+from broker.common.settings.listener_names import spec_of
+from broker.common.settings.toml_text import assignment
+from broker.server.settings import NodeSettings
+from broker.server.settings.kafka.conversion import ANY_CLUSTER_ID, convert
+from ottla.core.config_spec import ConfigType
+from ottla.core.properties import parse_properties
+from ottla.core.redaction import without_secrets
+
+
+def report(text: str, path: str, hostname: str) -> str:
+    """The error for Kafka's file `text`. All lines but the first and the last are TOML.
+
+    While a problem is open or a secret is left out, the file has a line that every node refuses.
+    """
+    result = convert(
+        parse_properties(text),
+        hostname=hostname,
+        defaults={"cluster.id": ANY_CLUSTER_ID},
+        guesses_lone_broker=False,
+    )
+    lines, secrets = [], []
+    for name, value in sorted(result.settings.items()):
+        spec = spec_of(name, declared(NodeSettings))
+        if spec is None or spec.secret or without_secrets(value) != value:
+            secrets.append(name)
+        elif (name, value) == ("cluster.id", ANY_CLUSTER_ID):
+            lines.append(
+                'cluster.id = ""  # from ottla-server --new-cluster-id; the same on every node'
+            )
+        elif spec.config_type in (ConfigType.INT, ConfigType.LONG) and value.isdecimal():
+            lines.append(f"{name} = {int(value)}")
+        else:
+            lines.append(assignment(name, value))
+    notes = [
+        *result.notes,
+        "log.dirs and metadata.log.dir must not contain Kafka's data; 'ottla restore --from-kafka' "
+        "copies that data into a new cluster",
+    ]
+    if result.users:
+        notes.append(
+            "the users of sasl.jaas.config are no settings; create the first one with "
+            "'ottla-server --add-user', and the others with 'ottla user add'"
+        )
+    lines += _section("Not needed in Ottla", result.unused)
+    lines += _section("Notes", notes)
+    lines += _section("Secrets, which you must copy into this file", secrets)
+    lines += _section("Problems, which you must solve in a copy of Kafka's file", result.problems)
+    if count := len(secrets) + len(result.problems):
+        lines.append(f"{UNSOLVED} = {count}  # no node starts while this line is here")
+    advice = "save these lines as node.toml, complete what is missing, and use that file"
+    if result.problems:
+        advice = "solve the problems above, and run this command again"
+    title = f"{path} is a settings file of Apache Kafka, and Ottla's are written in TOML."
+    return "\n".join([f"{title} The same settings for Ottla:", *lines, f"error: {advice}"])
+
+
+def _section(title: str, sentences: Sequence[str]) -> list[str]:
+    return ["", f"# {title}:", *(f"# - {one}" for one in sentences)] if sentences else []

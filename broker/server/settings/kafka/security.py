@@ -1,0 +1,203 @@
+"""Converts certificates, SASL, users and the authorizer. A lost protection is a problem."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from broker.api.security.sasl.settings import MECHANISMS
+from broker.api.security.settings import STANDARD_AUTHORIZER
+from broker.common.addresses import ListenerAddress
+from broker.server.settings.kafka.draft import Draft
+from broker.server.settings.kafka.variables import CHECKS_REVOCATION
+from ottla.core.properties import jaas_options
+from storage.setting_fields import LISTENER_PREFIX
+
+_MECHANISMS: Final = "sasl.enabled.mechanisms"
+_REAUTH: Final = "connections.max.reauth.ms"
+_ACL_AUTHORIZERS: Final = (
+    STANDARD_AUTHORIZER,
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+)
+_PLUGINS: Final = re.compile(
+    r"(listener\.name\..*)?(principal\.builder\.class|sasl\.server\.callback\.handler\.class"
+    r"|sasl\.oauthbearer\.jwt\.validator\.class|ssl\.engine\.factory\.class)"
+    r"|.*\.policy\.class\.name|client\.quota\.callback\.class|security\.providers"
+)
+"""Classes that decide who may do what."""
+_BUILT_IN: Final = re.compile(
+    r"org\.apache\.kafka\.[\w.]+\.(Default\w+|BrokerJwtValidator"
+    r"|(OAuthBearerValidator|PlainServer|ScramServer)CallbackHandler)|"
+)
+"""Ottla behaves as these classes do."""
+_LIMITS: Final = re.compile(
+    r"(listener\.name\.\w+\.)?max\.connection\.creation\.rate|listener\.name\.\w+\.max\.connections"
+    r"|quota\.(producer|consumer)\.default|max\.decompressed\.message\.bytes|cordoned\.log\.dirs"
+)
+_JAAS_ENTRY: Final = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|[^;])++""")
+_UNLIMITED: Final = ("", "2147483639", str(2**31 - 1), str(2**63 - 1))
+
+
+def convert_security(draft: Draft, clients: list[ListenerAddress]) -> None:
+    """`clients` are the listeners that stay."""
+    with_tls = [one for one in clients if one.uses_tls]
+    with_sasl = [one for one in clients if one.uses_sasl]
+    for listener in with_tls:
+        _convert_stores(draft, listener)
+    for listener in with_sasl:
+        _check_mechanisms(draft, listener)
+        _convert_reauthentication(draft, listener)
+    _convert_users(draft, with_sasl)
+    _convert_authorizer(draft)
+    for name, value in list(draft.values.items()):
+        if name.endswith(_MECHANISMS):
+            offered = (one for one in map(str.upper, draft.items(name)) if one in MECHANISMS)
+            draft.values[name] = ",".join(offered)
+        elif name.endswith("ssl.key.password") and not with_tls:
+            draft.drop(name, "no listener of clients uses TLS")
+        elif _PLUGINS.fullmatch(name) and _BUILT_IN.fullmatch(value):
+            draft.drop(name, "Ottla has this behaviour built in")
+        elif _PLUGINS.fullmatch(name):
+            _refuse_loss(draft, name, "Ottla loads no classes of Java")
+        elif name == CHECKS_REVOCATION and not draft.values.get("ssl.crl.location"):
+            _refuse_loss(draft, name, "Ottla needs the revoked certificates in ssl.crl.location")
+        elif _LIMITS.fullmatch(name) and value not in _UNLIMITED:
+            _refuse_loss(draft, name, "Ottla does not have this limit")
+
+
+def _refuse_loss(draft: Draft, name: str, reason: str) -> None:
+    del draft.values[name]
+    draft.refuse(f"{name}: {reason}; remove the setting if you accept a cluster without it")
+
+
+def _prefix(listener: ListenerAddress) -> str:
+    return f"{LISTENER_PREFIX}{listener.name.lower()}."
+
+
+def _applying(draft: Draft, listener: ListenerAddress, name: str) -> str:
+    """The name of the listener's own setting if it exists, or else `name`."""
+    own = _prefix(listener) + name
+    return own if own in draft.values else name
+
+
+def _convert_stores(draft: Draft, listener: ListenerAddress) -> None:
+    _convert_store(draft, listener, "ssl.keystore", "ssl.certificate.location", "ssl.key.location")
+    client_auth = _applying(draft, listener, "ssl.client.auth")
+    if listener.uses_sasl:  # ignores the general value, as in Kafka
+        client_auth = _prefix(listener) + "ssl.client.auth"
+    if draft.values.get(client_auth, "none").lower() != "none":
+        _convert_store(draft, listener, "ssl.truststore", "ssl.ca.location")
+
+
+def _convert_store(draft: Draft, listener: ListenerAddress, store: str, *files: str) -> None:
+    """A listener with its own store needs its own files: the general ones may trust more."""
+    values, own = draft.values, _prefix(listener)
+    has_own = any(f"{own}{store}.{part}" in values for part in ("location", "key", "certificates"))
+    scope = own if has_own else ""
+    if all(values.get(own + name) or values.get(scope + name) for name in files):
+        return
+    location = values.get(f"{scope}{store}.location")
+    if location and values.get(_applying(draft, listener, f"{store}.type"), "").upper() == "PEM":
+        for name in files:
+            values[scope + name] = values.get(scope + name) or location
+    else:
+        draft.refuse(
+            f"{scope}{store}: Ottla reads only PEM files; export the store with keytool and "
+            f"openssl, and set {' and '.join(scope + name for name in files)}",
+            *files,
+        )
+
+
+def _mechanisms(draft: Draft, listener: ListenerAddress) -> list[str]:
+    """Kafka's default is Kerberos."""
+    return [one.upper() for one in draft.items(_applying(draft, listener, _MECHANISMS))] or [
+        "GSSAPI"
+    ]
+
+
+def _check_mechanisms(draft: Draft, listener: ListenerAddress) -> None:
+    mechanisms = _mechanisms(draft, listener)
+    lacking = [one for one in mechanisms if one not in MECHANISMS]
+    sentence = f"listener {listener.name} offers {', '.join(lacking)}, which Ottla does not have"
+    if lacking == mechanisms:
+        name = _applying(draft, listener, _MECHANISMS)
+        draft.refuse(f"{sentence}; set {name} to some of {', '.join(MECHANISMS)}", _MECHANISMS)
+    elif lacking:
+        draft.notes.append(f"{sentence}; its clients need one of the other mechanisms")
+
+
+def _convert_reauthentication(draft: Draft, listener: ListenerAddress) -> None:
+    """Ottla has one time for all mechanisms of a listener. The shortest applies; 0 means never."""
+    names = [f"{_prefix(listener)}{one.lower()}.{_REAUTH}" for one in MECHANISMS]
+    names = [name for name in names if draft.number(name, 0) > 0]
+    if names:
+        times_ms = [draft.number(name, 0) for name in (*names, _applying(draft, listener, _REAUTH))]
+        draft.values[_prefix(listener) + _REAUTH] = str(min(one for one in times_ms if one > 0))
+    for name in names:
+        del draft.values[name]
+
+
+def _convert_users(draft: Draft, with_sasl: list[ListenerAddress]) -> None:
+    """Collect the users of PLAIN's JAAS texts, and those of Bitnami's two lists."""
+    names = re.findall(r"[^,;\s]+", draft.values.pop("client.users", ""))
+    passwords = re.findall(r"[^,;\s]+", draft.values.pop("client.passwords", ""))
+    by_listener = {
+        one.name: _jaas_users(draft, one) or dict(zip(names, passwords, strict=False))
+        for one in with_sasl
+        if any(name.startswith(("PLAIN", "SCRAM")) for name in _mechanisms(draft, one))
+    }
+    if not by_listener:
+        return
+    if len(names) != len(passwords):
+        draft.refuse("KAFKA_CLIENT_PASSWORDS needs one password for each of KAFKA_CLIENT_USERS")
+    first, *others = by_listener.values()
+    if any(users != first for users in others):
+        draft.refuse(
+            f"the listeners {', '.join(by_listener)} have different users, but Ottla's users can "
+            "log in on every listener with SASL; name the same users in each sasl.jaas.config, or "
+            "remove those settings and create the users with 'ottla user add'"
+        )
+    elif first:
+        draft.users = first
+    else:
+        draft.notes.append(
+            "users in a JAAS file or in Kafka's metadata are not converted; create the first one "
+            "with 'ottla-server --add-user', and the others with 'ottla user add'"
+        )
+
+
+def _jaas_users(draft: Draft, listener: ListenerAddress) -> dict[str, str]:
+    """The general sasl.jaas.config is the section KafkaServer of a JAAS file, with all modules."""
+    own = f"{_prefix(listener)}plain.sasl.jaas.config"
+    name = own if own in draft.values else "sasl.jaas.config"
+    if "PLAIN" not in _mechanisms(draft, listener):
+        return {}
+    users: dict[str, str] = {}
+    for entry in filter(str.strip, _JAAS_ENTRY.findall(draft.values.get(name, ""))):
+        with draft.collecting():
+            module, options = jaas_options(entry)
+            if module.endswith("PlainLoginModule"):
+                users |= {key[5:]: one for key, one in options.items() if key.startswith("user_")}
+    if any(not password or "${" in password for password in users.values()):
+        draft.refuse(f"{name}: a password is empty or a placeholder; write the password itself")
+    return users
+
+
+def _convert_authorizer(draft: Draft) -> None:
+    name = "authorizer.class.name"
+    if not draft.values.get(name):
+        return
+    if draft.values[name] not in _ACL_AUTHORIZERS:
+        draft.refuse(
+            f"{name}: Ottla loads no classes of Java; set it to {STANDARD_AUTHORIZER}, and write "
+            "the rules with 'ottla acl'"
+        )
+    draft.values[name] = STANDARD_AUTHORIZER
+    if draft.values.get("allow.everyone.if.no.acl.found", "").lower() == "true":
+        draft.notes.append(
+            "allow.everyone.if.no.acl.found: a new cluster has no access control entries, so "
+            "every client may do everything until you copy them"
+        )
+    elif "allow.everyone.if.no.acl.found" in draft.values:  # Kafka never reads "yes" or 1 as true
+        draft.values["allow.everyone.if.no.acl.found"] = "false"

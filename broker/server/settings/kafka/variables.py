@@ -1,0 +1,136 @@
+"""Reads Kafka's properties from the variables of apache/kafka, cp-kafka and Bitnami's image.
+
+The first two read KAFKA_NAME, where `_` is a dot, `__` an underscore and `___` a hyphen. Bitnami's
+reads KAFKA_CFG_NAME, some names also without CFG, and has defaults and variables of its own.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from broker.common.settings.loading import unwrapped
+from storage.setting_fields import LISTENER_PREFIX
+
+ONE_BROKER: Final = {
+    "offsets.topic.replication.factor": "1",
+    "transaction.state.log.replication.factor": "1",
+    "transaction.state.log.min.isr": "1",
+}
+"""What the example file of Kafka's distribution sets. Images use it as their default."""
+CHECKS_REVOCATION: Final = "com.sun.net.ssl.checkRevocation"
+"""An option of the JVM, which is passed on as a property."""
+
+_NO_PROPERTY: Final = re.compile(
+    r"KAFKA_((\w+_)?OPTS|(JMX|LOG4J|TOOLS_LOG4J)_\w+|VERSION|HOME|DEBUG|LOG|LOG_LEVEL|ENABLE_KRAFT"
+    r"|(\w+_)?(SERVICE_HOST|SERVICE_PORT\w*|PORT_\d+_(TCP|UDP)\w*))"
+)
+"""Options of the JVM and of scripts, and what Kubernetes adds for a Service named kafka."""
+_SIGNS_OF_BITNAMI: Final = re.compile(
+    r"KAFKA_(CFG_(PROCESS_ROLES|ZOOKEEPER_CONNECT|NODE_ID|(ADVERTISED_)?LISTENERS)"
+    r"|TLS_TYPE|TLS_CLIENT_AUTH|CERTIFICATE_PASSWORD|CLIENT_USERS)"
+)
+_AFFECTS_SAFETY: Final = re.compile(
+    r"retention\.(ms|minutes|hours|bytes)|cleanup\.policy|unclean|super\.users|allow\.everyone"
+    r"|ssl\.client\.auth|replication\.factor|min\.isr"
+)
+_BITNAMI_ALIASES: Final = frozenset(
+    {"log.retention.hours", "log.retention.bytes", "default.replication.factor", *ONE_BROKER}
+)
+"""Those of _AFFECTS_SAFETY that Bitnami's image reads with both prefixes."""
+_BITNAMI_NAMES: Final = {
+    "kraft.cluster.id": "cluster.id",
+    "certificate.password": "ssl.key.password",
+    "tls.client.auth": "ssl.client.auth",
+}
+_BITNAMI_CERTIFICATES: Final = "/opt/bitnami/kafka/config/certs"
+
+
+def properties_of(
+    environment: Mapping[str, str], file: Mapping[str, str] | None = None
+) -> dict[str, str]:
+    """The properties that Kafka would start with. Variables replace those of a mounted `file`.
+
+    A variable that one image applies and another ignores keeps its name, if the difference affects
+    safety. `convert` reports it as a problem.
+    """
+    is_bitnami = any(map(_SIGNS_OF_BITNAMI.fullmatch, environment))
+    found = {**(file or {}), **_read(environment, is_bitnami)}
+    if cluster_id := unwrapped(environment.get("CLUSTER_ID", "")):
+        found["cluster.id"] = cluster_id
+    if f"{CHECKS_REVOCATION}=true" in environment.get("KAFKA_OPTS", ""):
+        found[CHECKS_REVOCATION] = "true"
+    for name, ours in _BITNAMI_NAMES.items():
+        if value := found.pop(name, None):
+            found.setdefault(ours, value)
+    if is_bitnami:
+        _apply_bitnami(found, has_file=bool(file))
+    elif "advertised.listeners" in found and not {"listeners", "host.name"} & found.keys():
+        found["listeners"] = re.sub(r"://[^,]*:", "://0.0.0.0:", found["advertised.listeners"])
+    for store in ("ssl.keystore", "ssl.truststore"):
+        if name := found.pop(f"{store}.filename", ""):
+            found[f"{store}.location"] = f"/etc/kafka/secrets/{name}"
+    listeners = re.findall(r"([\w-]+)://", found.get("listeners", "").lower())
+    return {_with_listener(name, listeners): value for name, value in found.items()}
+
+
+def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
+    given = {
+        variable: unwrapped(value)
+        for variable, value in sorted(environment.items())
+        if variable.startswith("KAFKA_")
+        and not _NO_PROPERTY.fullmatch(variable)
+        and not value.startswith("tcp://")  # KAFKA_PORT of Kubernetes
+    }
+    is_mixed = len({variable.startswith("KAFKA_CFG_") for variable in given}) > 1
+    found: dict[str, str] = {}
+    for variable in sorted(given, key=lambda one: one.startswith("KAFKA_CFG_") != is_bitnami):
+        name = variable.removeprefix("KAFKA_").removeprefix("CFG_").lower()
+        name = name.replace("_", ".").replace("...", "-").replace("..", "_")
+        is_foreign = is_mixed and variable.startswith("KAFKA_CFG_") != is_bitnami
+        if name in found:
+            is_ambiguous = found[name] != given[variable]
+        else:
+            is_alias = is_bitnami and name in _BITNAMI_ALIASES
+            is_ambiguous = is_foreign and not is_alias and bool(_AFFECTS_SAFETY.search(name))
+        found[variable.upper() if is_ambiguous else name] = given[variable]
+    return found
+
+
+def _apply_bitnami(found: dict[str, str], *, has_file: bool) -> None:
+    defaults = {} if has_file else dict(ONE_BROKER)
+    protocols = (
+        found.get("listeners", "") + found.get("listener.security.protocol.map", "")
+    ).upper()
+    if "SASL" in protocols and not has_file:
+        defaults["sasl.enabled.mechanisms"] = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
+    if "SSL" in protocols and not has_file:
+        defaults["ssl.client.auth"] = "required"
+    if found.pop("tls.type", "").upper() == "PEM" and "ssl.keystore.location" not in found:
+        defaults["ssl.certificate.location"] = f"{_BITNAMI_CERTIFICATES}/kafka.keystore.pem"
+        defaults["ssl.key.location"] = f"{_BITNAMI_CERTIFICATES}/kafka.keystore.key"
+        defaults["ssl.truststore.type"] = "PEM"
+        defaults["ssl.truststore.location"] = (
+            found.pop("tls.truststore.file", "") or f"{_BITNAMI_CERTIFICATES}/kafka.truststore.pem"
+        )
+    for name in list(found):
+        if own := re.fullmatch(r"tls\.(.+)\.client\.auth", name):
+            defaults[f"{LISTENER_PREFIX}{own[1]}.ssl.client.auth"] = found.pop(name)
+    if voters := found.pop("initial.controllers", ""):  # each is id@host:port:directory
+        defaults["controller.quorum.voters"] = re.sub(r":[\w-]{22}(?=,|$)", "", voters)
+    for name, value in defaults.items():
+        found.setdefault(name, value)
+
+
+def _with_listener(name: str, listeners: list[str]) -> str:
+    """Restore a listener's name in a property: its underscores have become dots."""
+    for listener in sorted(listeners, key=len, reverse=True):
+        dotted = f"{LISTENER_PREFIX}{re.sub('[_-]', '.', listener)}."
+        setting = name.removeprefix(dotted)
+        # With the listeners A and A_SSL, a.ssl.client.auth belongs to A.
+        if setting != name and re.match(
+            r"(ssl|sasl|plain|scram|oauthb|conn|max|princ|ottla)", setting
+        ):
+            return f"{LISTENER_PREFIX}{listener}.{setting}"
+    return name

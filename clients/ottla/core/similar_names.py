@@ -1,0 +1,53 @@
+"""Suggests names for a misspelt setting, and warns if a suggestion has another unit. Pure.
+
+A user who only renames retention.hours=24 to retention.ms=24 deletes every record.
+"""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from ottla.core.units import parse_duration_ms, parse_size
+
+_UNITS: Final = {"ms": "milliseconds", "seconds": "seconds", "minutes": "minutes", "bytes": "bytes"}
+
+
+def did_you_mean(
+    typed: str, known: Iterable[str], *, count: int = 1, cutoff: float = 0.6, quote: str = ""
+) -> str | None:
+    """A question with up to `count` similar names; None without any. Names may be variables.
+
+    A time is never suggested for a size, nor a size for a time.
+    """
+    ending = _ending(typed)
+    quantity = _quantity(ending)
+    fitting = [one for one in known if not quantity or _quantity(_ending(one)) in (quantity, None)]
+    names = difflib.get_close_matches(typed, fitting, count, cutoff)
+    if not names:
+        return None
+    question = f"did you mean {' or '.join(quote + name + quote for name in names)}?"
+    units = [
+        f"{name} is in {_UNITS[unit]}"
+        for name in names
+        if (unit := _ending(name)) in _UNITS and unit != ending
+    ]
+    if not units:
+        return question
+    usual = "GB" if _ending(names[0]) == "bytes" else "h"
+    example = f"24{ending if quantity else usual}"
+    return f"{question} {' and '.join(units)}, so write the value with its unit, as in {example}"
+
+
+def _ending(name: str) -> str:
+    return re.split(r"[._-]", name.lower())[-1]
+
+
+def _quantity(ending: str) -> str | None:
+    if not ending.isalpha():
+        return None
+    if parse_duration_ms(f"1{ending}"):
+        return "time"
+    return "size" if parse_size(f"1{ending}") else None
