@@ -22,7 +22,7 @@ TRUNCATED_AFTER_MS: Final = 3_000
 """For so long the source may refuse the copy's end offset. A replaced leader does so briefly."""
 GAP_AFTER_MS: Final = 10_000
 """Empty responses prove a gap only after this time. Ottla sends them for 5 s during a repair."""
-COPY_ANEW: Final = "delete this cluster's topic, so that the link copies it anew"
+COPY_ANEW: Final = "copy it anew with 'ottla mirror resume NAME --topic TOPIC --copy-anew'"
 _REMEDY: Final = f"The copy is unchanged. Fail over to it, or {COPY_ANEW}"
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
 from broker.coordinators.runtime.internal_topic import TOPIC as OFFSETS_TOPIC
@@ -35,25 +35,42 @@ class MarkerWriter:
     visible in one step with their marker.
     """
 
-    def __init__(self, replicas: Partitions, groups: Groups) -> None:
+    def __init__(
+        self,
+        replicas: Partitions,
+        groups: Groups,
+        is_mirrored: Callable[[str], bool] = lambda topic: False,
+    ) -> None:
+        self._is_mirrored = is_mirrored
         self._replicas = replicas
         self._groups = groups
 
     async def write(
-        self, marker: TransactionMarker, partitions: Sequence[TopicPartition]
+        self,
+        marker: TransactionMarker,
+        partitions: Sequence[TopicPartition],
+        if_mirrored: ErrorCode = ErrorCode.NONE,
     ) -> dict[TopicPartition, ErrorCode]:
         """Append the marker to all partitions, then wait for all. The code is NONE if it is
-        committed."""
-        return await run_coroutine(self._write(marker, partitions))
+        committed. A mirrored topic gets no marker, which would shift all later offsets."""
+        return await run_coroutine(self._write(marker, partitions, if_mirrored))
 
     async def _write(
-        self, marker: TransactionMarker, partitions: Sequence[TopicPartition]
+        self,
+        marker: TransactionMarker,
+        partitions: Sequence[TopicPartition],
+        if_mirrored: ErrorCode,
     ) -> dict[TopicPartition, ErrorCode]:
         codes: dict[TopicPartition, ErrorCode] = {}
         waiting: dict[TopicPartition, asyncio.Future[None]] = {}
         for partition in paced(dict.fromkeys(paced(partitions))):
             try:
-                waiting[partition] = self._append(marker, *partition)
+                if not self._is_mirrored(partition[0]):
+                    waiting[partition] = self._append(marker, *partition)
+                elif self._replicas.partition(*partition).is_leader:
+                    codes[partition] = if_mirrored
+                else:
+                    codes[partition] = ErrorCode.NOT_LEADER_OR_FOLLOWER
             except ProtocolError as error:
                 codes[partition] = error.code
         loop = asyncio.get_running_loop()

@@ -307,6 +307,12 @@ def resume(
         list[str] | None,
         typer.Option("--topic", metavar="TOPIC", help="Retry this stopped topic. Repeatable."),
     ] = None,
+    copy_anew: Annotated[
+        bool,
+        typer.Option(
+            "--copy-anew", help="Keep these topics as TOPIC.stopped-ID, and copy them anew."
+        ),
+    ] = False,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
@@ -315,8 +321,12 @@ def resume(
     """Continue a paused link. A stopped topic stops again if its cause remains."""
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        link = admin.resume_mirror(name, topics or (), validate_only=not executed)
+        link = admin.resume_mirror(
+            name, topics or (), copy_anew=copy_anew, validate_only=not executed
+        )
     _report(link, "resume", executed, json_output)
+    if copy_anew and executed and not json_output:
+        suggest("Each former copy stays as TOPIC.stopped-ID until you delete it.")
 
 
 @app.command()

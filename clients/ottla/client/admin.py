@@ -713,10 +713,16 @@ class Admin(ClientContext):
         return mirror.change(self._cluster, "pause", name, (), validate_only)
 
     def resume_mirror(
-        self, name: str, topics: Sequence[str] = (), *, validate_only: bool = False
+        self,
+        name: str,
+        topics: Sequence[str] = (),
+        *,
+        copy_anew: bool = False,
+        validate_only: bool = False,
     ) -> Link:
-        """Continue a paused link, and retry the stopped topics among `topics`."""
-        return mirror.change(self._cluster, "resume", name, topics, validate_only)
+        """Continue a paused link, and retry the stopped topics among `topics`. With `copy_anew`,
+        each stays as TOPIC.stopped-ID, and a new copy gets its name."""
+        return mirror.change(self._cluster, "resume", name, topics, validate_only, copy_anew)
 
     def delete_mirror(self, name: str, *, validate_only: bool = False) -> Link:
         """Delete a link. Its topics and their records stay."""

@@ -82,9 +82,14 @@ def define(cluster: Cluster, action: str, request: LinkRequest, validate_only: b
 
 
 def change(
-    cluster: Cluster, action: str, name: str, topics: Sequence[str], validate_only: bool
+    cluster: Cluster,
+    action: str,
+    name: str,
+    topics: Sequence[str],
+    validate_only: bool,
+    copies_anew: bool = False,
 ) -> Link:
-    selection = Selection(name=name, topics=tuple(topics))
+    selection = Selection(name=name, topics=tuple(topics), copies_anew=copies_anew)
     return ask(cluster, Action(action), selection, Link, validate_only=validate_only)
 
 

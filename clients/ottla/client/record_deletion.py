@@ -23,7 +23,7 @@ from ottla.protocol.messages.fetch_response import FetchResponse
 _REASONS = {  # the response has no field for a message
     ErrorCode.OFFSET_OUT_OF_RANGE: "the offset is beyond what is committed",
     ErrorCode.POLICY_VIOLATION: "records can be deleted only if the topic's cleanup.policy "
-    "includes delete, and ottla.deletion.protection is false",
+    "includes delete, ottla.deletion.protection is false, and it is no mirror's read-only copy",
     ErrorCode.INVALID_TOPIC_EXCEPTION: "the topic is internal to the cluster",
 }
 

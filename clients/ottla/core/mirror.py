@@ -49,6 +49,8 @@ class Selection:
     """Of the link."""
     topics: tuple[str, ...] = ()
     """Names. Empty: all topics of the link."""
+    copies_anew: bool = False
+    """For RESUME: rename the stopped topics, and copy them from the start."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -62,6 +62,8 @@ def find(state: ClusterState, settings: DeadLetterSettings, name: str) -> TopicM
         )
     if topic is not None and not accepts_dead_letters(state, name):
         raise Undeliverable(f"the topic '{name}' does not accept them: set {ENABLE}=true on it")
+    if topic is not None and state.is_mirrored(topic.topic_id):
+        raise Undeliverable(state.mirrored_topics[topic.topic_id].refusal(name).message)
     return topic
 
 
@@ -96,6 +98,7 @@ async def receive(
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION, f"'{partition.topic}' does not accept dead letters"
         )
+    metadata.state.check_writable(batch.topic_id)
     records = memoryview(bytearray(batch.records))
     try:
         appended = partition.append(records, acks=ACKS_ALL)

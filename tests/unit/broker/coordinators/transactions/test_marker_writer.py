@@ -70,3 +70,11 @@ async def test_a_partition_that_is_named_twice_is_written_once() -> None:
     broker = WritingBroker()
     await broker.writer.write(MARKER, [("t", 0), ("t", 0)])
     assert broker.appended == [0]
+
+
+@in_loop
+async def test_only_the_leader_of_a_mirrored_topic_drops_a_marker() -> None:
+    replicas = SimpleNamespace(partition=lambda _, index: SimpleNamespace(is_leader=index == 0))
+    writer = MarkerWriter(replicas, WritingBroker(), lambda topic: True)
+    codes = await writer.write(MARKER, [("t", 0), ("t", 1)])
+    assert [*codes.values()] == [ErrorCode.NONE, ErrorCode.NOT_LEADER_OR_FOLLOWER]
