@@ -6,7 +6,6 @@ error. Errors never quote a line, which could contain a password.
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
@@ -16,6 +15,7 @@ import yaml
 
 from ottla.core.config_spec import shown
 from ottla.core.errors import ConfigError
+from ottla.core.similar_names import did_you_mean
 
 DEPTH_MAX: Final = 20
 _LOADER: Final = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
@@ -88,8 +88,8 @@ def _unknown(key: str, known: Collection[str]) -> str:
     word = re.split("[:= ]", key)[0]  # the rest may be a password
     if word in known:
         return f"write a colon and a space after '{word}'"
-    if similar := difflib.get_close_matches(word.lower(), known, 1):
-        advice = f"did you mean '{similar[0]}'?"
+    if question := did_you_mean(word.lower(), known, quote="'"):
+        advice = question
     elif len(known) <= 12:
         advice = f"the keys at this level are {', '.join(known)}"
     else:

@@ -48,6 +48,7 @@ def test_names_stay_text() -> None:
         ("# soon\ntopics:\n", "declares nothing"),
         (ORDERS.replace("topics", "topic"), "line 1: .*did you mean 'topics'"),
         (ORDERS.replace("partitions", "partitons"), "line 3: .*did you mean 'partitions'"),
+        (ORDERS.replace("retention.ms", "retention.hours"), "in milliseconds, .* 24hours"),
         (ORDERS.replace("retention", "retension"), "line 5: .*did you mean 'retention.ms'"),
         (ORDERS.replace("  retention", "retention"), "line 5: .*below the key 'settings'"),
         (ORDERS.replace("    part", "\tpart"), "line 3: indent with plain spaces"),
