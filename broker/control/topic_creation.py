@@ -32,10 +32,12 @@ Reserved = Callable[[Collection[str]], Awaitable[Collection[str]]]
 class TopicCreation:
     """The creations that are under way, by topic name."""
 
-    __slots__ = ("_running", "reserved")
+    __slots__ = ("_running", "mirrored", "reserved")
 
     def __init__(self) -> None:
         self.reserved: Reserved | None = None
+        self.mirrored: Reserved | None = None
+        """Returns the names that a mirror link will create."""
         self._running: dict[str, asyncio.Future[None]] = {}
 
     async def create(
@@ -69,12 +71,18 @@ class TopicCreation:
         if self.reserved is not None:
             topics = [*topics]
             reserved = await self.reserved({topic.name for topic in topics})
+        mirrored: Collection[str] = ()
+        if self.mirrored is not None:
+            topics = [*topics]
+            mirrored = await self.mirrored({topic.name for topic in topics})
         for topic in paced(topics):
             name = topic.name
             if topic_name_fault(name) is not None:
                 errors[name] = ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)
             elif name in reserved:
                 errors[name] = reserved_error()
+            elif name in mirrored:
+                errors[name] = ProtocolError(ErrorCode.LEADER_NOT_AVAILABLE, "a mirror creates it")
             elif (running := self._running.get(name)) is not None:
                 others.append(running)
                 errors[name] = ProtocolError(ErrorCode.TOPIC_ALREADY_EXISTS)

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
 from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
 from broker.mirror.definition import changed_link, described, new_link
+from broker.mirror.runner import check_source
 from broker.mirror.source import Source, SourceError
+from broker.mirror.topics import mirroring, new_mirrors
 from controller.generated import metadata_pb2 as pb
 from controller.mirror_commands import check_link, delete_link
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
-from controller.state import INTERNAL_TOPICS
 from ottla.client import mirror
 from ottla.client.cluster import Cluster
 from ottla.core.config_spec import shown
@@ -23,6 +24,7 @@ from ottla.core.mirror import PROMOTED, Action, Link, LinkPlan, LinkRequest, Sel
 from ottla.core.problems import named
 
 ATTEMPTS_MAX: Final = 5
+NOTES_MAX: Final = 20
 CATCH_UP_MS: Final = 10_000
 
 
@@ -79,9 +81,18 @@ class Links:
                 f"the mirror '{name}' has lost its password or key in a recovery: give it again "
                 f"with 'ottla mirror update {name}'",
             )
-        stopped = [*self._stopped(name, wanted.topics)]
-        if stopped and not call.is_trial:
-            resumed = [replace(one, state=MirrorState.MIRRORING, reason="") for one in stopped]
+        stopped = dict(self._stopped(name, wanted.topics))
+        if wanted.copies_anew:
+            if not stopped or stopped.keys() != {*wanted.topics}:
+                raise ProtocolError(
+                    ErrorCode.INVALID_REQUEST,
+                    "only stopped topics are copied anew: name them with --topic",
+                )
+            await self._copy_anew(self._context.link(name), stopped, call.is_trial)
+        elif stopped and not call.is_trial:
+            resumed = [
+                replace(one, state=MirrorState.MIRRORING, reason="") for one in stopped.values()
+            ]
             await self._context.admin.change_topics(resumed)
         return await self._change(call, name, lambda link: replace(link, is_paused=False))
 
@@ -113,13 +124,13 @@ class Links:
         state = self._context.state
         return {state.topics[one.topic_id].name: one for one in state.topics_of_link(link_name)}
 
-    def _stopped(self, link_name: str, names: Sequence[str]) -> Iterator[MirroredTopic]:
+    def _stopped(self, link_name: str, names: Sequence[str]) -> Iterator[tuple[str, MirroredTopic]]:
         """A topic that is mirrored already is no error, so that the call can be repeated."""
         topics = self._topics(link_name)
         for name in dict.fromkeys(names):
             state = topics[name].state if name in topics else None
             if state is MirrorState.STOPPED:
-                yield topics[name]
+                yield name, topics[name]
             elif state is not MirrorState.MIRRORING:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST,
@@ -127,21 +138,51 @@ class Links:
                     f"status {link_name}' shows its topics",
                 )
 
+    async def _copy_anew(
+        self, link: MirrorLink, stopped: Mapping[str, MirroredTopic], is_trial: bool
+    ) -> None:
+        """The stopped copies stay under other names, since they may be the only ones."""
+        with _asking_source(), contextlib.closing(Source(link)) as source:
+            planned = await new_mirrors(self._context, link, source, [*stopped])
+        for one in () if is_trial else planned:
+            topic_id = stopped[one.name].topic_id
+            aside_name = f"{one.name[:230]}.stopped-{topic_id.hex()[:8]}"
+            new = replace(one, replaces=topic_id, aside_name=aside_name)
+            if refused := await self._context.admin.create_topics(link.name, [new]):
+                raise refused[one.name]
+
     async def _plan(self, link: MirrorLink) -> LinkPlan:
-        with _opened(link) as source:
-            topics = await source.topics()
-            link = replace(link, source_cluster_id=topics.cluster_id)
+        with _asking_source():
+            preview = await check_source(self._context, link)
+            link = replace(link, source_cluster_id=preview.cluster_id)
             if not link.revision:
                 check_link(self._context.state, link)
-            selected = {name for name in topics.found if link.selects_topic(name)} - INTERNAL_TOPICS
-            await self._check_no_cycle(link, source, selected)
-        return LinkPlan(link=described(link), topics=tuple(sorted(selected)))
+            await _check_no_cycle(link, self._context.state.topic_ids.keys() & preview.skipped)
+        skipped = [f"Topic '{name}' is left out: {why}." for name, why in preview.skipped.items()]
+        if len(skipped) > NOTES_MAX:
+            skipped[NOTES_MAX:] = [f"{len(skipped) - NOTES_MAX} more topics are left out."]
+        notes = [*skipped, *preview.notes]
+        kept = mirroring(self._context, link.name).keys() - {self._context.schemas_topic}
+        if names := sorted(name for name in kept if not link.selects_topic(name)):
+            notes.append(
+                f"The patterns omit {named('topic', names)} that the link copies already. To end "
+                "a copy, promote or delete it."
+            )
+        return LinkPlan(link=described(link), topics=tuple(preview.topics), notes=tuple(notes))
 
-    async def _check_no_cycle(
-        self, link: MirrorLink, source: Source, selected: Collection[str]
-    ) -> None:
-        """A cycle of any length leads a topic of this cluster back to it, as a source's copy."""
-        taken = (self._context.state.topic_ids.keys() & selected) - self._topics(link.name).keys()
+
+@contextlib.contextmanager
+def _asking_source() -> Iterator[None]:
+    """A client would retry the source's error code, or take it for this cluster's."""
+    try:
+        yield
+    except SourceError as error:
+        raise ProtocolError(ErrorCode.INVALID_CONFIG, error.message) from None
+
+
+async def _check_no_cycle(link: MirrorLink, taken: set[str]) -> None:
+    """A cycle of any length selects a topic that this cluster has, and that the source mirrors."""
+    with contextlib.closing(Source(link)) as source:
         if taken and (returning := sorted(taken & await source.call(_copies))):
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
@@ -149,16 +190,6 @@ class Links:
                 "which would close a cycle: use --exclude-topic, or promote the source's mirror "
                 "and run 'ottla mirror reverse'",
             )
-
-
-@contextlib.contextmanager
-def _opened(link: MirrorLink) -> Iterator[Source]:
-    """A client would retry the source's error code, or take it for this cluster's."""
-    try:
-        with contextlib.closing(Source(link)) as source:
-            yield source
-    except SourceError as error:
-        raise ProtocolError(ErrorCode.INVALID_CONFIG, error.message) from None
 
 
 def _copies(cluster: Cluster) -> set[str]:

@@ -11,6 +11,7 @@ from typing import Final
 from broker.mirror.context import MirrorContext
 from broker.mirror.copier import Copier
 from broker.mirror.links import Links
+from broker.mirror.reservations import Reservations
 from broker.mirror.runner import Runners
 from ottla.core.problems import Problem
 
@@ -28,6 +29,7 @@ class MirrorService:
         self.links = Links(context)
         self.copier = Copier(context)
         self._broker_tasks: list[Callable[[], Awaitable[None]]] = [self.copier.run]
+        self.reservations = Reservations(context)
         self._link_tasks: list[Callable[[str], Awaitable[None]]] = []
         """Each runs once for each link, with its name, while this broker is the runner."""
         self._problems: list[Callable[[], Iterable[Problem]]] = []

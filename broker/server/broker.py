@@ -155,7 +155,11 @@ class Broker:
         self.shares = Shares(
             self.replicas, cache, self.share_states, self.dead_letters, settings.shares, clock
         )
-        markers = MarkerWriter(self.replicas, self.groups)
+        markers = MarkerWriter(
+            self.replicas,
+            self.groups,
+            lambda topic: cache.state.is_mirrored(cache.state.topic_ids.get(topic, b"")),
+        )
         self.channels = InternalChannels(cache, lambda: tls.current().credentials)
         self.channel = TransactionChannel(
             settings.node_id, settings.cluster_id, markers, self.channels
@@ -230,6 +234,7 @@ class Broker:
             archive=self.archive,
             mirror=self.mirror,
         )
+        self.services.topic_creation.mirrored = self.mirror.reserved_among
         if self.archive is not None:
             reservations = self.archive.restorer.reservations
             self.services.topic_creation.reserved = reservations.names_among

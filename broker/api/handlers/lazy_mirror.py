@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -39,6 +39,11 @@ class LazyMirror:
 
     async def serve(self, request: bytes) -> bytes:
         return await (await self.load()).context.respond(request)
+
+    async def reserved_among(self, names: Collection[str]) -> Collection[str]:
+        if not self._metadata.state.mirror_links:
+            return ()
+        return await (await self.load()).reservations.names_among(names)
 
     def problems(self) -> Iterable[Problem]:
         return () if self.service is None else self.service.problems()

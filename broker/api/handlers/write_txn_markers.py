@@ -3,6 +3,7 @@
 2   the transaction protocol of the producer
 
 The cluster's own coordinators do not use this API. They send markers over the internal listener.
+A mirrored topic refuses a marker with POLICY_VIOLATION, since its source ends its transactions.
 """
 
 from __future__ import annotations
@@ -45,7 +46,8 @@ async def handle(
             is_commit=requested.transaction_result,
             is_bumped=requested.transaction_version >= VERSION_BUMPING,
         )
-        return asyncio.ensure_future(services.markers.write(marker, _partitions(requested)))
+        written = services.markers.write(marker, _partitions(requested), ErrorCode.POLICY_VIOLATION)
+        return asyncio.ensure_future(written)
 
     results = []
     async for requested, codes in outcomes_of(request.markers, write):

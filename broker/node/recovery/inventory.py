@@ -31,12 +31,11 @@ from ottla.record.batch import BatchHeader
 from storage import marks, names
 from storage.checked_batches import Batches
 from storage.indexes import OFFSET_ENTRY_SIZE
+from storage.producers import MIRRORED_ID_MIN
 from storage.vfs import OpenMode, Vfs
 
 _PREFIX: Final = "ottla-inventory-1"
 _JSON_BYTES_MAX: Final = 1 << 30
-PRODUCER_ID_MAX: Final = 1 << 48
-"""Exclusive. No controller allocates such an id, but mirrors, restores and clients write them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +150,7 @@ def _highest(batches: Batches, position: int) -> tuple[int, int, int] | None:
     for _, found in batches.walk(position, resolves=True):
         if isinstance(found, BatchHeader):
             last = found
-            if found.producer_id < PRODUCER_ID_MAX:
+            if found.producer_id < MIRRORED_ID_MIN:  # no controller allocates a higher one
                 producer_id = max(producer_id, found.producer_id)
         elif position and last is None:
             break  # the index may be wrong

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from broker.node.recovery.inventory import PRODUCER_ID_MAX, Inventory
+from broker.node.recovery.inventory import Inventory
 from broker.node.recovery.topics import Brokers, RecoveredTopic, recover_topics, without_leader
 from controller.broker_commands import PRODUCER_ID_BLOCK
 from controller.mirror_state import MirroredTopicRemoved
@@ -38,6 +38,7 @@ from controller.state import (
 )
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
+from storage.producers import MIRRORED_ID_MIN
 
 TERM_STEP: Final = 1_000_000
 INDEX_STEP: Final = 1_000_000_000
@@ -271,6 +272,6 @@ def _producer_ids(
     highest = max(
         index * PRODUCER_ID_BLOCK,
         *(state.next_producer_id for state in states),
-        *(one for one in in_logs if one < PRODUCER_ID_MAX),
+        *(one for one in in_logs if one < MIRRORED_ID_MIN),
     )
     return ProducerIdsAllocated(highest + INDEX_STEP * PRODUCER_ID_BLOCK)

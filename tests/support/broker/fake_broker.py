@@ -229,7 +229,11 @@ class FakeState:
         self.default_unclean_election = False
         self.quotas: dict[Any, Any] = {}
         self.features: dict[str, int] = {}
+        self.mirror_links: dict[str, Any] = {}
+        self.mirrored_topics: dict[Uuid, Any] = {}
 
+    is_mirrored = ClusterState.is_mirrored
+    check_writable = ClusterState.check_writable
     dynamic_broker_configs = ClusterState.dynamic_broker_configs
     election_defaults = ClusterState.election_defaults
 

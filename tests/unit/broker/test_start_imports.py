@@ -30,6 +30,7 @@ def loaded() -> list[str]:
         "uvicorn",
         "jinja2",
         "greenlet",
+        "broker.mirror",
     ],
 )
 def test_a_node_loads_a_library_only_when_it_is_used(library: str, loaded: list[str]) -> None:

@@ -149,6 +149,8 @@ SINCE = {
                 if "Mirror" in name or "Follow" in name
                 for field in kind.fields
             ),
+            "NotesEntry.key",
+            "NotesEntry.value",
             "Command.heal",
             "Heal.moves",
             "Heal.filled_broker_ids",

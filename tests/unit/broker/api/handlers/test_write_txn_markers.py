@@ -30,8 +30,12 @@ def test_every_marker_is_written_where_it_says(
 
     class Writer:
         async def write(
-            self, marker: TransactionMarker, partitions: Sequence[TopicPartition]
+            self,
+            marker: TransactionMarker,
+            partitions: Sequence[TopicPartition],
+            if_mirrored: ErrorCode,
         ) -> dict[TopicPartition, ErrorCode]:
+            assert if_mirrored is ErrorCode.POLICY_VIOLATION
             written.append((marker, list(partitions)))
             return {
                 p: ErrorCode.NONE if p[1] else ErrorCode.INVALID_PRODUCER_EPOCH for p in partitions

@@ -20,6 +20,7 @@ from ottla.core.identifiers import Uuid
 from tests.support.controller.cluster_states import CLUSTER, Cluster
 from tests.support.controller.lost_quorum import copy_of, found, inventory
 from tests.unit.controller.archive_states import ID, restored_and_deleted
+from tests.unit.controller.mirror_states import SECRET, mirrored
 
 OTHER_ID = b"o" * 16
 NOW_MS = 1_000_000
@@ -97,7 +98,7 @@ def test_a_recovery_keeps_the_state_of_the_archive(is_undeleted: bool) -> None:
 
 def test_epochs_and_ids_end_above_all_that_were_seen() -> None:
     cluster, topic_id = with_topic((1,))
-    log = found(topic_id, leader_epoch=7_000_000, producer_id=9 * 10**15)
+    log = found(topic_id, leader_epoch=7_000_000, producer_id=9 * 10**13)
     marks = {"broker_epoch": 5 * 10**9, "controller_epoch": 4_000_000}
     plan = plan_of(inventory(1, [log], copy_of(cluster), **marks))
 
@@ -315,3 +316,18 @@ def test_a_new_quorum_that_only_an_empty_broker_joined_does_not_count() -> None:
         inventory(1, [], copy_of(formatted)), inventory(2, [found(topic_id)], copy_of(cluster))
     )
     assert "comes from the copy of broker 2" in text_of(plan)
+
+
+def test_a_mirror_returns_paused_and_a_broker_has_no_copy_of_its_secret() -> None:
+    cluster = mirrored()
+    copy = copy_of(cluster)
+    assert SECRET.encode() not in copy.encode()
+    plan = plan_of(inventory(1, [found(ID, producer_id=(1 << 48) + 5)], copy))
+    assert plan.state.is_mirrored(ID)
+    assert plan.state.mirror_links["old"].is_paused
+    assert "The mirror old is paused. Its password or key is lost" in text_of(plan)
+    assert plan.state.next_producer_id < 1 << 48  # local ids stay apart from mirrored ones
+
+    plan = plan_of(voters=[StoredVoter(cluster.state, cluster.index, 1, cluster.index)])
+    assert plan.state.mirror_links["old"].security.password == SECRET
+    assert "key is lost" not in text_of(plan)

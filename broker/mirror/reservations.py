@@ -1,0 +1,51 @@
+"""Keeps a client from creating a topic automatically that a link is about to create.
+
+The link would never copy into that topic, and its clients would not see the source's records.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Collection
+from typing import Final
+
+from broker.mirror.context import MirrorContext
+from broker.mirror.source import Source, SourceError
+from controller.mirror_state import MirrorLink
+
+LISTING_MS_MAX: Final = 3_000
+FRESH_MS: Final = 1_000
+"""Clients retry often. A listing serves them for this long."""
+
+
+class Reservations:
+    """If a source does not respond, its last listing counts: its outage must not stop the creation
+    of all topics."""
+
+    def __init__(self, context: MirrorContext) -> None:
+        self._context = context
+        self._lock = asyncio.Lock()
+        self._listings: dict[str, tuple[int, frozenset[str]]] = {}
+        """By the link's name: when its source was asked, and the source's topics."""
+
+    async def names_among(self, names: Collection[str]) -> set[str]:
+        asked_ms, reserved = self._context.clock.now_ms(), set[str]()
+        links = self._context.state.mirror_links
+        self._listings = {name: one for name, one in self._listings.items() if name in links}
+        for link in [one for one in links.values() if not one.is_promoted]:
+            if any(map(link.selects_topic, names)):
+                async with self._lock:
+                    listed = await self._topics(link, asked_ms)
+                reserved.update(filter(link.selects_topic, listed.intersection(names)))
+        return reserved
+
+    async def _topics(self, link: MirrorLink, asked_ms: int) -> frozenset[str]:
+        listed_ms, names = self._listings.get(link.name, (asked_ms - FRESH_MS, frozenset()))
+        if asked_ms - listed_ms >= FRESH_MS:
+            source = Source(link, LISTING_MS_MAX)
+            with contextlib.closing(source), contextlib.suppress(SourceError, TimeoutError):
+                async with asyncio.timeout(LISTING_MS_MAX / 1000):
+                    names = frozenset((await source.topics()).found)
+            self._listings[link.name] = self._context.clock.now_ms(), names
+        return names
