@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from ottla.client.cluster_settings import ClusterSettings
 
 POLL_SECONDS: Final = 1.0
+PATIENCE_SECONDS: Final = 30.0
+"""How long `--wait` waits for anything but records: a first topic, or the end of a problem."""
 BEHIND: Final = 3
 """The exit code of `status` if nothing has failed, but the lag is too high or unknown."""
 
@@ -95,6 +97,8 @@ def create(
       ottla mirror create old --from kafka-1:9093 --from-config client.properties --topic 'shop.*'
     """
     executed = is_executed(dry_run, execute, by_default=True)
+    if _topic_patterns(topics) == () or _listed(groups) == ():
+        raise typer.BadParameter("a pattern is empty; leave its option out to copy everything")
     target = find_target(bootstrap)
     options = _given(
         bootstrap=address,
@@ -385,13 +389,17 @@ def _wait(
     read: Callable[[], list[LinkStatus]], lag_ms_max: int, timeout: float | None
 ) -> list[LinkStatus]:
     """Outlasts an unreachable source, but not a stop or a pause, which only an operator ends."""
-    line, started = ProgressLine(), time.monotonic()
+    line = ProgressLine()
+    started = lagged = time.monotonic()
     try:
         while True:
             found = read()
             behind = [one for one in found if one.has_failed or not one.has_caught_up(lag_ms_max)]
+            if any(one.topics and not one.has_caught_up(lag_ms_max) for one in behind):
+                lagged = time.monotonic()
             if (
                 not behind
+                or time.monotonic() - lagged >= PATIENCE_SECONDS
                 or any(one.link.is_paused for one in behind)
                 or any(topic.state == STOPPED for one in behind for topic in one.topics)
                 or (timeout is not None and time.monotonic() - started >= timeout)

@@ -94,7 +94,7 @@ def plain_address(text: str) -> str:
     """`text` without the names of listeners, which Kafka's clients ignore too."""
     from ottla.client.cluster import parse_bootstrap
 
-    if "@" in text:
+    if "@" in text or "=" in text:
         raise ConfigError(
             "the source's address cannot contain a user or a password; use --from-config, or "
             "--from-user and --from-password-file"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -180,12 +181,14 @@ def describe(
     with common.admin(bootstrap) as admin:
         topics = admin.describe_topics(names)
         details = [(found, _ends(admin, found), _own_configs(admin, found)) for found in topics]
+        mirrors = {one.name: of for one in topics if (of := admin.mirror_of(one.name))}
     if json_output:
         print_json(
             [
                 {
                     **_topic_json(found),
                     "configs": {entry.name: entry.value for entry in configs},
+                    **({"mirror": asdict(mirrors[found.name])} if found.name in mirrors else {}),
                     "partitions": [
                         _partition_json(partition, ends.get(partition.index))
                         for partition in found.partitions
@@ -197,6 +200,8 @@ def describe(
         return
     for found, ends, configs in details:
         say(f"Topic {found.name}: {_health(found)}")
+        if mirror := mirrors.get(found.name):
+            say(visible(f"  A read-only copy by the link '{mirror.link}': {mirror.state}"))
         for entry in configs:
             say(visible(f"  {entry.name}={entry.value}"))
         print_table(

@@ -224,6 +224,11 @@ def abort(
                 f"no open transaction of {topic}-{partition} begins at offset {start_offset}; "
                 "'ottla txn producers' shows those that are open",
             )
+        if mirror := admin.mirror_of(topic):
+            raise ProtocolError(
+                ErrorCode.INVALID_TXN_STATE,
+                f"the link '{mirror.link}' has copied this transaction; end it at the source",
+            )
         if not admin.find_hanging_transactions(found, 0):
             raise ProtocolError(
                 ErrorCode.INVALID_TXN_STATE,

@@ -527,7 +527,10 @@ class Admin(ClientContext):
     ) -> list[transactions.ActiveProducer]:
         """Select the producers whose open transaction is unknown to every coordinator."""
         now_ms = self._options.clock.timestamp_ms()
-        return transactions.find_hanging(self._cluster, producers, older_than_ms, now_ms)
+        found = transactions.find_hanging(self._cluster, producers, older_than_ms, now_ms)
+        # The coordinator of a mirrored transaction is at the source.
+        mirrored = {*filter(self.mirror_of, {one.topic for one in found})}
+        return [one for one in found if one.topic not in mirrored]
 
     def abort_transaction(self, producer: transactions.ActiveProducer) -> None:
         """Write an abort marker for a producer's transaction in one partition."""
@@ -694,6 +697,10 @@ class Admin(ClientContext):
     def mirror_status(self, name: str, topics: Sequence[str] = ()) -> LinkStatus:
         """The state and the lag of a link's topics, and the clients that still use the source."""
         return mirror.status(self._cluster, name, topics)
+
+    def mirror_of(self, topic: str) -> mirror.TopicMirror | None:
+        """The link that keeps a topic read-only. None also without DescribeConfigs on the topic."""
+        return mirror.of_topic(self._cluster, topic)
 
     def verify_mirror(
         self,

@@ -65,7 +65,10 @@ def _with_sasl(security: SourceSecurity, given: Mapping[str, str]) -> SourceSecu
     if options.get("tokenauth", "").lower() == "true":
         raise ConfigError("a link cannot use a delegation token; give it a user")
     if not user or _PROVIDED.fullmatch(user):
-        raise ConfigError("write the user's name into sasl.jaas.config or sasl.username")
+        raise ConfigError(
+            "write the user's name into sasl.jaas.config or sasl.username; a backslash continues "
+            "a line only if no blank follows it"
+        )
     if _PROVIDED.fullmatch(secret):  # a reference to a config provider
         secret = ""
     return replace(security, mechanism=mechanism, user=user, secret=secret)

@@ -9,8 +9,9 @@ from typing import Any, Final, TypeVar
 
 from ottla.client.calls import call
 from ottla.client.cluster import Cluster
+from ottla.client.configs import ConfigResource, ResourceKind, describe_configs
 from ottla.client.connection import Connection
-from ottla.core.archive_names import MIRROR, MIRROR_ARGUMENTS
+from ottla.core.archive_names import MIRROR, MIRROR_ARGUMENTS, MIRROR_SETTING
 from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.mirror import (
@@ -97,6 +98,25 @@ def status(cluster: Cluster, name: str, topics: Sequence[str]) -> LinkStatus:
     return ask(cluster, Action.STATUS, Selection(name=name, topics=tuple(topics)), LinkStatus)
 
 
+@dataclass(frozen=True, slots=True)
+class TopicMirror:
+    state: str
+    link: str
+
+
+def of_topic(cluster: Cluster, topic: str) -> TopicMirror | None:
+    try:
+        found = describe_configs(
+            cluster, ConfigResource(ResourceKind.TOPIC, topic), [MIRROR_SETTING]
+        )
+    except ProtocolError as error:
+        if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            raise
+        return None
+    text = next((one.value for one in found if one.name == MIRROR_SETTING), None)
+    return TopicMirror(*text.split(" ", 1)) if text else None
+
+
 @dataclass(slots=True, kw_only=True)
 class Verification:
     """The result of comparing a link's topics with the source."""
@@ -124,9 +144,12 @@ def verify(
 ) -> Verification:
     """Compare the records that the source has at the start, so a growing source cannot delay the
     end. What the link has yet to copy becomes a difference after `patience_ms`."""
-    known = status(cluster, name, topics).topics
+    link = status(cluster, name, topics)
+    known = link.topics
     found = Verification(topic_count=len(known))
     found.differences += [f"{t.name} is stopped: {t.reason}" for t in known if t.state == STOPPED]
+    if not topics:
+        found.differences += [f"{one}: it has no copy" for one in link.skipped_topics]
     if not known:
         found.differences.append("the link has no topic so far")
     ranges: list[RecordRange] = []
@@ -141,7 +164,7 @@ def verify(
         ranges += part.ranges
         found.equal_group_offsets += part.equal_group_offsets
         found.differences += part.differences
-        found.notes += part.notes
+        found.notes += [one for one in part.notes if one not in found.notes]
     found.partition_count = len(ranges)
     _compare_records(cluster, ranges, found, patience_ms, on_progress)
     return found
@@ -154,7 +177,7 @@ def _compare_records(
     patience_ms: int,
     on_progress: Callable[[int, int], None] | None,
 ) -> None:
-    left = [one for one in ranges if one.start_offset < one.end_offset]
+    left = [*ranges]
     done, total = 0, sum(one.end_offset - one.start_offset for one in left)
     moved_ms = cluster.now_ms()
     while left:
@@ -169,7 +192,7 @@ def _compare_records(
             elif reached < one.end_offset:
                 left.append(replace(one, start_offset=reached))
             done += reached - one.start_offset
-            if on_progress:
+            if on_progress and total:
                 on_progress(done, total)
         if done > done_before:
             moved_ms = cluster.now_ms()

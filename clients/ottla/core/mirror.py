@@ -132,9 +132,11 @@ class TopicStatus:
     lag_records: int | None = None
     """Offsets that the source has and the copy lacks. None unless every partition's is known."""
     lag_ms: int | None = None
-    """How long the partition that is furthest behind has lacked records."""
+    """The time since the slowest partition last had all that the source had."""
     total_records: int | None = None
     """Offsets between the source's start and end."""
+    is_first_copy: bool = False
+    """The copy has never been complete. It then lacks records that are older than `lag_ms`."""
     reason: str = ""
     """Why the topic is stopped, or makes no progress at the moment."""
     remedy: str = ""
@@ -159,6 +161,8 @@ class SourceClient:
 class LinkStatus:
     link: Link
     topics: tuple[TopicStatus, ...] = ()
+    skipped_topics: tuple[str, ...] = ()
+    """Selected topics that have no copy. `problems` has the reasons."""
     clients: tuple[SourceClient, ...] | None = None
     """None: the source has not reported them."""
     problems: tuple[str, ...] = ()
@@ -194,7 +198,7 @@ class LinkStatus:
         """The link's problems, and one sentence for all topics that have the same reason."""
         topics: dict[str, list[str]] = {}
         for one in self.copies:
-            if one.reason:
+            if one.reason and one.reason not in self.problems:
                 text = f"{one.reason}; {one.remedy}" if one.remedy else one.reason
                 topics.setdefault(text, []).append(one.name)
         return [*self.problems] + [
@@ -210,8 +214,16 @@ class LinkStatus:
         """Also true if all topics are promoted. A link without topics has copied nothing."""
         if not self.copies:
             return bool(self.topics)
-        lag_ms = self.lag_ms
-        return self.lag_records is not None and lag_ms is not None and lag_ms <= lag_ms_max
+        return all(
+            one.lag_records == 0
+            or (
+                one.lag_records is not None
+                and one.lag_ms is not None
+                and one.lag_ms < lag_ms_max
+                and not one.is_first_copy
+            )
+            for one in self.copies
+        )
 
 
 def lag_text(lag_records: int | None, lag_ms: int | None) -> str:

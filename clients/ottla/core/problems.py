@@ -79,6 +79,12 @@ class ProblemKind(Enum):
     """An object of the archive is missing, or is not what its manifest says."""
     RESTORE_STALLED = "restore_stalled"
     """This broker cannot build the log of a restored replica."""
+    MIRROR_STOPPED = "mirror_stopped"
+    """A mirrored topic cannot follow its source until an operator decides."""
+    MIRROR_BEHIND = "mirror_behind"
+    """A link fails or is paused, or its lag is high or unknown."""
+    MIRROR_SOURCE_WRITTEN = "mirror_source_written"
+    """The source of a promoted topic has records that this cluster lacks."""
 
 
 _WARNINGS: Final = frozenset(
@@ -106,6 +112,9 @@ _WARNINGS: Final = frozenset(
         ProblemKind.ARCHIVE_FOREIGN,
         ProblemKind.ARCHIVE_DAMAGED,
         ProblemKind.RESTORE_STALLED,
+        ProblemKind.MIRROR_STOPPED,
+        ProblemKind.MIRROR_BEHIND,
+        ProblemKind.MIRROR_SOURCE_WRITTEN,
     }
 )
 

@@ -1,0 +1,167 @@
+"""Collects the status of each link on the broker that runs it: for calls, metrics and problems."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from broker.mirror import status
+from broker.mirror.definition import described
+from ottla.core.backup import from_json
+from ottla.core.config_spec import shown
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import Action, LinkStatus, Selection, TopicStatus
+from ottla.core.problems import Problem, ProblemKind, named
+from storage.time_slicing import paced, run_coroutine
+
+if TYPE_CHECKING:
+    from broker.mirror.calls import AdminCall
+    from broker.mirror.context import MirrorContext
+    from broker.mirror.copier import Copier
+    from broker.mirror.runner import Runners
+
+INTERVAL_MS: Final = 3_000
+LEADER_MS_MAX: Final = 3_000
+DOUBT_MS_MAX: Final = 15_000
+_OF_LINK: Final = "status.link"
+_OF_LEADER: Final = "status.leader"
+
+
+class Monitor:
+    """`late_writes` returns, for a link, how far each promoted topic has grown at the source."""
+
+    def __init__(
+        self,
+        context: MirrorContext,
+        copier: Copier,
+        runners: Runners,
+        late_writes: Callable[[str], Mapping[str, int]],
+    ) -> None:
+        self._context = context
+        self._copier = copier
+        self._runners = runners
+        self._late_writes = late_writes
+        self.latest: dict[str, LinkStatus] = {}
+        """Of the links that this broker runs, without clients."""
+        self._problems: dict[str, list[Problem]] = {}
+        context.actions[Action.STATUS] = lambda call: run_coroutine(self._respond(call))
+        context.serve(_OF_LINK, lambda name: run_coroutine(self._with_clients(name)))
+        context.serve(_OF_LEADER, lambda name: run_coroutine(self._of_leader(name)))
+
+    def problems(self) -> Iterator[Problem]:
+        for name, problems in self._problems.items():
+            yield from problems
+            yield from self._source_writes(name)
+
+    async def run(self, name: str) -> None:
+        """Runs until cancelled."""
+        clock = self._context.clock
+        sound_ms = clock.now_ms()
+        try:
+            while True:
+                with contextlib.suppress(ProtocolError):  # the link starts or ends
+                    found = self.latest[name] = await run_coroutine(self._collect(name))
+                    if not (found.problems or status.doubtful_topics(found)):
+                        sound_ms = clock.now_ms()
+                    is_lasting = clock.now_ms() - sound_ms > DOUBT_MS_MAX
+                    error = self._runners.of(name).error
+                    self._problems[name] = [*status.problems_of(found, error, is_lasting)]
+                await asyncio.sleep(INTERVAL_MS / 1000)
+        finally:
+            self.latest.pop(name, None)
+            self._problems.pop(name, None)
+
+    async def _respond(self, call: AdminCall) -> LinkStatus:
+        wanted = call.arguments(Selection)
+        self._context.link(wanted.name)
+        parsed = await self._context.call_runner(_OF_LINK, wanted.name)
+        topics = _decoded(parsed.pop("topics"))
+        found = status.shown_to(call, replace(from_json(LinkStatus, parsed), topics=topics))
+        if not (names := set(wanted.topics)):
+            return found
+        if unknown := names - {one.name for one in found.topics}:
+            raise no_such_topic(wanted.name, min(unknown))
+        return replace(
+            found,
+            topics=tuple(one for one in found.topics if one.name in names),
+            clients=found.clients
+            and tuple(one for one in found.clients if not one.topics or names & {*one.topics}),
+        )
+
+    async def _with_clients(self, name: str) -> LinkStatus:
+        clients = await self._runners.of(name).clients()
+        found = await self._collect(name)
+        problems = (*map(str, self._source_writes(name)), *found.problems)
+        return replace(found, clients=clients, problems=problems)
+
+    async def _collect(self, name: str) -> LinkStatus:
+        context = self._context
+
+        async def ask(broker_id: int) -> Any:
+            try:
+                return await context.call(broker_id, _OF_LEADER, name, LEADER_MS_MAX)
+            except ProtocolError:  # the lag of its partitions is then unknown
+                return []
+
+        live = [i for i, broker in context.state.brokers.items() if not broker.fenced]
+        parts = defaultdict(list)
+        for reported in await asyncio.gather(*map(ask, live)):
+            for part in _decoded(reported):
+                parts[part.name].append(part)
+        link, runner, topics = context.link(name), self._runners.of(name), []
+        for copy in paced(context.state.topics_of_link(name)):
+            if (topic := context.state.topics.get(copy.topic_id)) is not None:
+                stored = TopicStatus(
+                    name=topic.name,
+                    state=copy.state.value,
+                    partition_count=len(topic.partitions),
+                    reason=copy.reason or runner.topic_errors.get(topic.name, ""),
+                )
+                topics.append(
+                    status.of_topic(stored, parts[topic.name], name, is_paused=link.is_paused)
+                )
+        skipped = defaultdict(list)
+        for topic_name, reason in sorted(runner.skipped.items()):
+            skipped[reason].append(topic_name)
+        return LinkStatus(
+            link=described(link),
+            topics=tuple(sorted(topics, key=lambda one: one.name)),
+            skipped_topics=tuple(sorted(runner.skipped)),
+            problems=(
+                *runner.problems,
+                *(f"cannot copy {named('topic', some)}: {why}" for why, some in skipped.items()),
+            ),
+            notes=tuple(runner.notes),
+        )
+
+    async def _of_leader(self, name: str) -> list[TopicStatus]:
+        parts = defaultdict(list)
+        for report in paced(self._copier.reports(name)):
+            if (copy := self._context.state.mirrored_topics.get(report.topic_id)) is not None:
+                parts[report.topic].append(status.of_partition(report, copy.since_timestamp_ms))
+        return [status.summed(some) for some in paced(parts.values())]
+
+    def _source_writes(self, name: str) -> Iterator[Problem]:
+        if late := self._late_writes(name):
+            yield Problem(
+                ProblemKind.MIRROR_SOURCE_WRITTEN,
+                f"the mirror '{name}' has promoted {named('topic', sorted(late))}, but the source "
+                f"has records that this cluster lacks (up to {sum(late.values()):,})",
+                "stop its producers and save those records; then reverse or delete the link",
+            )
+
+
+def no_such_topic(link: str, topic: str) -> ProtocolError:
+    return ProtocolError(
+        ErrorCode.RESOURCE_NOT_FOUND,
+        f"the mirror '{link}' has no topic '{shown(topic)}': 'ottla mirror status {link}' shows "
+        "its topics",
+    )
+
+
+def _decoded(parsed: Sequence[Any]) -> tuple[TopicStatus, ...]:
+    return tuple(from_json(TopicStatus, one) for one in paced(parsed))

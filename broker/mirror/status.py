@@ -1,0 +1,141 @@
+"""Sums the reports of a link's leaders, and finds its problems. Pure.
+
+A lag counts only while the source responds. Otherwise a dead link would look as if it kept up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from ottla.core.mirror import MIRRORING, PROMOTED, STOPPED, LinkStatus, TopicStatus
+from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.units import time_text
+
+if TYPE_CHECKING:
+    from broker.mirror.calls import AdminCall
+    from broker.mirror.partition_copy import CopyReport
+
+CONTACT_AGE_MS_MAX: Final = 10_000
+LAG_MS_HIGH: Final = 60_000
+_CLOCK_SLACK_MS: Final = 100
+
+
+def of_partition(report: CopyReport, since_timestamp_ms: int) -> TopicStatus:
+    """Only committed records have arrived. The topic is mirrored since `since_timestamp_ms`."""
+    unknown = TopicStatus(
+        name=report.topic,
+        state=MIRRORING,
+        partition_count=1,
+        lag_ms=report.lag_ms or None,
+        reason=report.problem,
+    )
+    start, end, age_ms = report.source_start, report.source_end, report.contact_age_ms
+    if start is None or end is None or age_ms is None or report.problem:
+        return unknown
+    lag = end - max(start, report.high_watermark)
+    # Under a low rate limit, a partition that is behind waits long for its next response.
+    if lag < 0 or (not lag and (age_ms > CONTACT_AGE_MS_MAX or not report.is_verified)):
+        return unknown
+    was_complete = report.complete_timestamp_ms > since_timestamp_ms + _CLOCK_SLACK_MS
+    return replace(
+        unknown,
+        lag_records=lag,
+        lag_ms=report.lag_ms,
+        total_records=end - start,
+        is_first_copy=lag > 0 and not was_complete,
+    )
+
+
+def summed(parts: Sequence[TopicStatus]) -> TopicStatus:
+    """Of one or more parts of a topic. What one part does not know is unknown."""
+    lags, times = [one.lag_records for one in parts], [one.lag_ms for one in parts]
+    return replace(
+        parts[0],
+        partition_count=sum(one.partition_count for one in parts),
+        lag_records=None if None in lags else sum(filter(None, lags)),
+        lag_ms=None if None in times else max(filter(None, times), default=0),
+        total_records=None if None in lags else sum(one.total_records or 0 for one in parts),
+        is_first_copy=any(one.is_first_copy for one in parts),
+        reason=next((one.reason for one in parts if one.reason), ""),
+    )
+
+
+def of_topic(
+    stored: TopicStatus, parts: Sequence[TopicStatus], link: str, *, is_paused: bool
+) -> TopicStatus:
+    """`stored` is what the metadata knows, and `parts` is what the leaders have reported."""
+    if stored.state == STOPPED:
+        return replace(
+            stored,
+            remedy=f"'ottla mirror failover {link} --topic {stored.name}' opens the copy for "
+            f"writes, and 'ottla mirror resume {link} --topic {stored.name} --copy-anew' sets it "
+            "aside and starts again",
+        )
+    if stored.state == PROMOTED:
+        return replace(stored, reason="")
+    if sum(one.partition_count for one in parts) != stored.partition_count:
+        if stored.reason:
+            return stored
+        reason = "not every partition has a leader here that reports"
+        return replace(stored, reason=reason, remedy="if that lasts, run 'ottla doctor'")
+    found = summed(parts)
+    if is_paused or stored.state != MIRRORING:
+        return replace(stored, lag_ms=found.lag_ms or None)
+    return replace(found, reason=stored.reason or found.reason)
+
+
+def shown_to(call: AdminCall, status: LinkStatus) -> LinkStatus:
+    """Sentences and clients can name any topic or group, so they need the right to see all."""
+    topics = tuple(one for one in status.topics if call.may_see(one.name))
+    groups = [one.name for one in status.clients or () if one.kind == "group"]
+    if (
+        len(topics) == len(status.topics)
+        and all(map(call.may_see, ["*", *status.skipped_topics]))
+        and all(map(call.may_see_group, ["*", *groups]))
+    ):
+        return status
+    return LinkStatus(
+        link=status.link,
+        topics=topics,
+        problems=("the link has a problem",) if status.problems else (),
+        notes=("Details and clients need the right Describe on all topics and groups.",),
+    )
+
+
+def problems_of(
+    status: LinkStatus, source_error: str | None, is_lasting: bool
+) -> Iterator[Problem]:
+    """An unknown lag or a failed round is a problem only if `is_lasting`: elections cause both."""
+    name = status.link.name
+    remedy = f"'ottla mirror status {name}' shows more"
+    if stopped := [one for one in status.topics if one.state == STOPPED]:
+        topics = named("topic", [one.name for one in stopped])
+        cause = f"the mirror '{name}' has stopped {topics}: {stopped[0].reason}"
+        yield Problem(ProblemKind.MIRROR_STOPPED, cause, remedy)
+    following = [one for one in status.copies if one.state != STOPPED]
+    lag_ms = max((one.lag_ms or 0 for one in following), default=0)
+    if status.link.is_paused and following:
+        cause, remedy = "is paused", f"'ottla mirror resume {name}' continues it"
+    elif source_error:
+        cause = f"fails: {source_error}"
+    elif lag_ms > LAG_MS_HIGH:
+        cause = f"is {time_text(lag_ms / 1000)} behind its source"
+    elif status.skipped_topics:
+        cause = f"cannot copy {named('topic', status.skipped_topics)}"
+    elif is_lasting and (names := doubtful_topics(status)):
+        cause = f"does not follow {named('topic', names)} at present"
+    elif is_lasting and status.problems:
+        cause = "cannot copy all group offsets or rights"
+    else:
+        return
+    yield Problem(ProblemKind.MIRROR_BEHIND, f"the mirror '{name}' {cause}", remedy)
+
+
+def doubtful_topics(status: LinkStatus) -> list[str]:
+    return [
+        one.name
+        for one in status.copies
+        if one.state != STOPPED and (one.lag_records is None or one.reason)
+    ]

@@ -1,0 +1,216 @@
+"""Compares a link's topics with the source. The client holds the position, and each call is short.
+
+Both sides are read anew, so the result does not depend on what the link believes it has copied.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from broker.archive.restore_plan import Notes, listed
+from broker.coordinators.groups.requests import FetchRequest as OffsetsRequest
+from broker.mirror import topics
+from broker.mirror.monitor import no_such_topic
+from broker.mirror.source import Source, SourceError
+from broker.mirror.source_groups import read_groups
+from broker.mirror.verify_records import compare_records
+from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
+from controller.state import TOPIC
+from ottla.client.leaders import TopicPartition
+from ottla.client.model import OffsetSpec, TopicDescription
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import Action, Comparison, RecordComparison, RecordRange, Selection
+from storage.time_slicing import paced, run_coroutine
+
+if TYPE_CHECKING:
+    from broker.mirror.calls import AdminCall
+    from broker.mirror.context import MirrorContext
+
+Offsets: TypeAlias = dict[tuple[str, str, int], int]
+"""By group, topic and partition."""
+
+CALLS_MAX: Final = 2
+CALL_SECONDS_MAX: Final = 90.0
+GROUP_ROUND_SECONDS: Final = 2.0
+"""The link usually copies a commit within this time."""
+_OFFSETS: Final = "verify.offsets"
+
+
+class Verifier:
+    def __init__(self, context: MirrorContext) -> None:
+        self._context = context
+        self._calls = asyncio.Semaphore(CALLS_MAX)
+        context.actions[Action.VERIFY] = lambda call: run_coroutine(self._compare(call))
+        context.actions[Action.VERIFY_RECORDS] = self._compare_records
+        context.serve(_OFFSETS, self._of_group)
+
+    @contextlib.asynccontextmanager
+    async def _opened(self, link: MirrorLink) -> AsyncIterator[Source]:
+        try:
+            async with asyncio.timeout(CALL_SECONDS_MAX), self._calls:
+                with contextlib.closing(Source(link)) as source:
+                    yield source
+        except TimeoutError:
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "a comparison took too long") from None
+
+    def _copy(self, link: MirrorLink, name: str) -> MirroredTopic:
+        state = self._context.state
+        copy = state.mirrored_topics.get(state.topic_ids[name]) if name in state.topic_ids else None
+        if copy is None or copy.link != link.name:
+            raise no_such_topic(link.name, name)
+        return copy
+
+    async def _compare_records(self, call: AdminCall) -> RecordComparison:
+        part = call.arguments(RecordRange)
+        link = self._context.link(part.name)
+        is_promoted = self._copy(link, part.topic).state is MirrorState.PROMOTED
+        partition = self._context.replicas.partition(part.topic, part.partition)
+        async with self._opened(link) as source:
+            return await compare_records(
+                source, partition, part, link.bytes_per_second, is_promoted=is_promoted
+            )
+
+    async def _compare(self, call: AdminCall) -> Comparison:
+        wanted = call.arguments(Selection)
+        link, notes = self._context.link(wanted.name), Notes()
+        differences: list[str] = []
+        keys: list[TopicPartition] = []
+        async with self._opened(link) as source:
+            theirs = (await source.topics(wanted.topics)).found
+            settings = await source.call(topics.read_settings, [*theirs])
+            for name in paced(wanted.topics):
+                copy = self._copy(link, name)
+                if name not in theirs or topics.is_recreated(copy, theirs[name]):
+                    differences.append(f"{name}: the source has deleted it, or hides it")
+                    continue
+                found = self._differences(copy, theirs[name], settings[name], notes)
+                differences += [f"{name}: {one}" for one in found]
+                count = len(self._context.state.topics[copy.topic_id].partitions)
+                keys += [(name, one.index) for one in theirs[name].partitions[:count]]
+            starts = await source.offsets(keys, OffsetSpec.EARLIEST)
+            ends = await source.offsets(keys)
+            groups = Comparison(notes=("The link copies no group offsets.",))
+            if link.syncs_groups:
+                groups = await self._compare_groups(link, source, keys)
+        return replace(
+            groups,
+            ranges=tuple(
+                RecordRange(
+                    name=link.name,
+                    topic=key[0],
+                    partition=key[1],
+                    start_offset=starts[key],
+                    end_offset=ends[key],
+                )
+                for key in paced(keys)
+            ),
+            differences=(*differences, *groups.differences),
+            notes=(*notes.sentences(), *groups.notes),
+        )
+
+    def _differences(
+        self,
+        copy: MirroredTopic,
+        theirs: TopicDescription,
+        settings: topics.SourceSettings | str,
+        notes: Notes,
+    ) -> Iterator[str]:
+        state, is_promoted = self._context.state, copy.state is MirrorState.PROMOTED
+        here, there = len(state.topics[copy.topic_id].partitions), len(theirs.partitions)
+        if here < there or (here > there and not is_promoted):
+            yield f"the number of partitions is {there} at the source, and {here} here"
+        if is_promoted:
+            notes.add("The settings of promoted topics are not compared: {}.", theirs.name)
+        elif isinstance(settings, str):
+            yield settings
+        else:
+            defaults = topics.local_defaults(self._context)
+            due = topics.followed_settings(theirs.name, settings, defaults, notes)
+            own = state.configs.get((TOPIC, theirs.name), {})
+            for key in sorted(filter(is_followed, {*due, *own})):
+                if due.get(key) != own.get(key):
+                    values = due.get(key, "not set"), own.get(key, "not set")
+                    yield f"{key} is {values[0]} at the source, and {values[1]} here"
+
+    async def _compare_groups(
+        self, link: MirrorLink, source: Source, keys: list[TopicPartition]
+    ) -> Comparison:
+        """An offset that differs gets a second look, which shows whether it still moves."""
+        names = {name for name, _ in keys}
+        promoted = {one for one in names if self._copy(link, one).state is MirrorState.PROMOTED}
+        first, ours = await self._both_sides(link, source, keys)
+        unequal = [key for key in paced(first) if ours.get(key) != first[key]]
+        equal, theirs = len(first) - len(unequal), first
+        if unequal:
+            await asyncio.sleep(GROUP_ROUND_SECONDS)
+            theirs, ours = await self._both_sides(link, source, keys)
+        moving, differences = set(), {}
+        for key in paced(filter(theirs.__contains__, unequal)):
+            (group_id, topic, index), here, there = key, ours.get(key), theirs[key]
+            if here in (first[key], there):
+                equal += 1
+            elif here is not None and (
+                here > there if topic in promoted else first[key] < there and here < there
+            ):
+                moving.add(group_id)
+            else:
+                differences[group_id, topic] = (
+                    f"{topic}-{index}: the offset of group '{group_id}' is {there} at the source, "
+                    f"and {'missing' if here is None else here} here"
+                )
+        note = f"These groups are consuming, so their offsets move: {listed(sorted(moving))}."
+        return Comparison(
+            equal_group_offsets=equal,
+            differences=tuple(differences.values()),
+            notes=(note,) if moving else (),
+        )
+
+    async def _both_sides(
+        self, link: MirrorLink, source: Source, keys: list[TopicPartition]
+    ) -> tuple[Offsets, Offsets]:
+        """The source's offsets, capped at its ends as the link caps them, and this cluster's."""
+        context, names = self._context, {name for name, _ in keys}
+        found = await source.call(read_groups, link.selects_group, names.__contains__)
+        if found.faults:
+            raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, found.faults[0])
+        ends = await source.offsets(keys)
+        theirs: Offsets = {}
+        ours: Offsets = {}
+        for group_id, commits in found.offsets.items():
+            for key in paced(commits.keys() & ends.keys()):
+                theirs[group_id, key[0], key[1]] = min(commits[key][0], ends[key])
+            if (owner := context.groups.partition_of(group_id)) is None:
+                continue
+            if owner.leader_id is None:
+                raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "a coordinator is down")
+            rows = await context.call(
+                owner.leader_id, _OFFSETS, (group_id, group_id in found.shares)
+            )
+            ours |= {(group_id, topic, index): offset for topic, index, offset in rows}
+        return theirs, ours
+
+    async def _of_group(self, arguments: Any) -> list[tuple[str, int, int]]:
+        """On the group's coordinator."""
+        (group_id, is_share), context = arguments, self._context
+        try:
+            if is_share:
+                states = await context.share_groups.open().read_states(group_id, lambda *_: True)
+                return [
+                    (topic.name, key.partition, one.start_offset)
+                    for key, one in states.items()
+                    if (topic := context.state.topics.get(key.topic_id))
+                    and one.start_offset is not None
+                ]
+            offsets = await context.groups.fetch(OffsetsRequest(group_id, None))
+        except ProtocolError as error:
+            if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+                raise
+            return []
+        current = filter(context.groups.is_current, offsets)
+        return [
+            (one.topic, one.partition, one.committed.offset) for one in current if one.committed
+        ]
