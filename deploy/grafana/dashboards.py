@@ -138,6 +138,19 @@ CLUSTER: Final = Dashboard(
             "cps",
             width=6,
         ),
+        Panel(
+            "Mirrors: lag in time",
+            [("max by (link) (ottla_mirror_lag_seconds)", "{{link}}")],
+            "s",
+            "A failover loses what was written in this time. A gap means that it is unknown.",
+        ),
+        Panel(
+            "Mirrors: lag in records", [("max by (link) (ottla_mirror_lag_records)", "{{link}}")]
+        ),
+        Panel(
+            "Mirrors: topics",
+            [("max by (link, state) (ottla_mirror_topics)", "{{link}} {{state}}")],
+        ),
     ],
 )
 

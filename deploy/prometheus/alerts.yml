@@ -320,6 +320,31 @@ groups:
           summary: "{{ $labels.instance }} found a missing or damaged object in the archive"
           remedy: "Check that all brokers see the same archive, and run 'ottla backup verify'."
 
+      # One broker reports for all links, and another one takes over when it stops.
+      - alert: OttlaMirrorStopped
+        expr: max by (kind) (ottla_node_problem{kind="mirror_stopped"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A mirrored topic has stopped following its source"
+          remedy: "'ottla mirror status' names the topic, the reason and the remedy."
+
+      - alert: OttlaMirrorBehind
+        expr: max by (kind) (ottla_node_problem{kind="mirror_behind"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A mirror link fails, is paused or lags: a failover would lose records"
+          remedy: "'ottla mirror status' names the cause. Mend it before the source's retention removes records."
+
+      - alert: OttlaMirrorSourceWritten
+        expr: max by (kind) (ottla_node_problem{kind="mirror_source_written"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of a promoted topic has records that this cluster lacks"
+          remedy: "Stop the producers that 'ottla mirror status' names, and copy their records."
+
       - alert: OttlaRestorePointOld
         expr: >-
           time() - max(ottla_archive_restore_point_timestamp_seconds)

@@ -471,3 +471,20 @@ tests:
           - {labels: '{alertname="OttlaArchiveDamaged", kind="archive_damaged"}', value: 1}
           - {labels: '{alertname="OttlaRestoreStalled", kind="restore_stalled"}', value: 1}
       - {expr: "count(ALERTS)", eval_time: 11m, exp_samples: []}
+
+  - name: a mirror's alerts outlast a change of the broker that runs the links
+    interval: 1m
+    input_series:
+      - {series: 'ottla_node_problem{instance="a",kind="mirror_behind"}', values: "1x2 0 1x2 0x8"}
+      - {series: 'ottla_node_problem{instance="b",kind="mirror_behind"}', values: "0x6 1x3 0x4"}
+      - {series: 'ottla_node_problem{instance="b",kind="mirror_stopped"}', values: "0x6 1x3 0x4"}
+      - {series: 'ottla_node_problem{instance="b",kind="mirror_source_written"}', values: "0x6 1x3 0x4"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="OttlaMirrorStopped"}', value: 1}
+          - {labels: '{alertname="OttlaMirrorBehind"}', value: 1}
+          - {labels: '{alertname="OttlaMirrorSourceWritten"}', value: 1}
+      - {expr: "count(ALERTS)", eval_time: 12m, exp_samples: []}

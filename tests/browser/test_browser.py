@@ -18,10 +18,12 @@ from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, 
 from ottla.client.quotas import QuotaEntity
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import LinkRequest
 from ottla.dead_letters.headers import dead_letter_headers
 from tests.support.http import web
 from tests.support.http.chromium import FLAGS, check_usable
 from tests.support.http.shop import shop
+from tests.support.mirror.pair import Side
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.needs("chromium")
@@ -52,6 +54,7 @@ PICTURES = {
     "retry": ("/dead-letters/orders.dlt/retry", "Send them again"),
     "brokers": ("/brokers", "active controller"),
     "reassignments": ("/reassignments", "archive"),
+    "mirrors": ("/mirrors", "legacy.invoices"),
     "transactions": ("/transactions", "refunds-1"),
     "quotas": ("/quotas", "5.0 MB/s"),
     "users": ("/users?edit=billing", "SCRAM-SHA-512"),
@@ -167,8 +170,30 @@ def test_a_reassignment_shows_its_progress(page, expect, cluster, admin):
     )
 
 
+@pytest.fixture
+def mirror(admin):
+    """A link in the middle of its first copy."""
+    names = ("legacy.invoices", "legacy.visits")
+    with Side(1) as source:
+        with Producer(source.bootstrap) as producer:
+            for number in range(4_000):
+                producer.send(names[number % 8 > 0], os.urandom(1_000))
+                if number % 50 == 0:
+                    producer.flush()
+        link = LinkRequest(name="old", bootstrap=source.bootstrap, bytes_per_second=200_000)
+        admin.create_mirror(link)
+        wait_until(lambda: (admin.mirror_status("old").percent or 0) > 20, "a part is copied")
+        yield
+        admin.pause_mirror("old")
+        for name in names:
+            admin.delete_topic(name)
+        admin.delete_mirror("old")
+
+
 @pytest.mark.parametrize("name", PICTURES)
-def test_a_page_is_usable_at_a_desk_and_on_a_phone_in_the_dark(page, expect, name):
+def test_a_page_is_usable_at_a_desk_and_on_a_phone_in_the_dark(page, expect, name, request):
+    if name == "mirrors":
+        request.getfixturevalue("mirror")
     url, text = PICTURES[name]
     assert page.goto("/console" + url).status == 200
     expect(page.get_by_role("main")).to_contain_text(text)

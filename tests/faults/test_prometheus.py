@@ -27,11 +27,13 @@ from ottla.client.admin import Admin
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.client.share_consumer import ShareConsumer
 from ottla.core.errors import OttlaError
+from ottla.core.mirror import LinkRequest
 from ottla.testing import Cluster
 from tests.support.cluster import faulty_server
 from tests.support.cluster.prometheus import RULES, SECONDS_MAX, Prometheus, alert_names
 from tests.support.coordinators.commits import commit_offsets
 from tests.support.machine.mounts import Ext4, Tmpfs
+from tests.support.mirror.pair import Side
 from tests.support.security.certificates import Authority
 from tests.support.waiting import wait_until
 
@@ -229,7 +231,16 @@ def test_every_panel_has_data(scene: Scene) -> None:
         return not missing
 
     assert len(missing) > 60
-    wait_until(is_whole, lambda: f"data in {[*missing]}", pause_seconds=0.2)
+    with (
+        Side(1) as source,
+        Admin(scene.cluster.bootstrap, security=scene.cluster.security) as admin,
+    ):
+        topic = source.fresh_topic()
+        admin.create_mirror(LinkRequest(name="old", bootstrap=source.bootstrap, topics=(topic,)))
+        wait_until(is_whole, lambda: f"data in {[*missing]}", pause_seconds=0.2)
+        admin.update_mirror(LinkRequest(name="old", excluded_topics=(topic,)))
+        admin.delete_topic(topic)
+        admin.delete_mirror("old")
     assert prometheus.firing() == set()
 
 
@@ -261,7 +272,7 @@ def test_every_alert_fires_when_its_fault_is_made(scene: Scene) -> None:
         wait_written(cluster)
     with prometheus.fires("OttlaNoActiveController", "OttlaNodeNotReady"):
         cluster.kill(other)
-    of_problems = re.findall(r"alert: (\w+)\s+expr: ottla_node_problem", RULES.read_text("utf-8"))
+    of_problems = re.findall(r"alert: (\w+)\s+expr: .*ottla_node_problem", RULES.read_text("utf-8"))
     assert prometheus.fired | {*of_problems} == alert_names()
 
 

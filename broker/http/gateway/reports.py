@@ -31,7 +31,10 @@ async def pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
         broker_epoch=broker.client.broker_epoch or 0,
         brokers_seen=[one.broker_id for one in state.brokers.values() if not one.fenced],
     )
-    for problem in broker.archive.problems() if broker.archive else ():
+    for problem in (
+        *(broker.archive.problems() if broker.archive else ()),
+        *broker.mirror.problems(),
+    ):
         made.archive_problems.add(cause=problem.cause, remedy=problem.remedy)
     for key, durations in dispatcher.durations():
         if key is ApiKey.PRODUCE:

@@ -223,8 +223,9 @@ def producer_families(limit: ProducerLimit) -> Iterator[Family]:
 def open_transaction_families(replicas: ReplicaManager, clock: Clock) -> Iterator[Family | None]:
     silent_since_ms: int | None = None
     for number, partition in enumerate(replicas.partitions, 1):
-        if partition.machine.role is Role.LEADER and partition.log is not None:
-            seen_ms = partition.log.producers.first_open_seen_ms()
+        log = partition.log  # only its source can end a mirrored transaction
+        if partition.machine.role is Role.LEADER and log is not None and not log.config.is_mirrored:
+            seen_ms = log.producers.first_open_seen_ms()
             if seen_ms is not None and (silent_since_ms is None or seen_ms < silent_since_ms):
                 silent_since_ms = seen_ms
         if number % ENTRIES_PER_PAUSE == 0:

@@ -6,7 +6,9 @@ from typing import Final
 
 from broker.http.site.problems import Problem
 from ottla.core.acls import Operation, ResourceType
+from ottla.core.archive_names import MIRROR
 from ottla.protocol.api import ApiKey, request_header_version
+from ottla.protocol.messages.incremental_alter_configs_request import IncrementalAlterConfigsRequest
 from ottla.protocol.messages.metadata_request import MetadataRequest
 
 _READING_APIS: Final = frozenset(
@@ -29,11 +31,15 @@ def is_change(operation: Operation, resource: ResourceType) -> bool:
 def only_reads(frame: bytes) -> bool:
     """Whether a Kafka request, without its length, leaves the cluster as it is."""
     key, version = int.from_bytes(frame[:2]), int.from_bytes(frame[2:4])
-    if key != ApiKey.METADATA:
+    if key not in (ApiKey.METADATA, ApiKey.INCREMENTAL_ALTER_CONFIGS):
         return key in _READING_APIS
     position = _CLIENT_ID_POSITION + 2
     position += max(0, int.from_bytes(frame[_CLIENT_ID_POSITION:position], signed=True))
-    position += request_header_version(ApiKey.METADATA, version) >= 2  # no tagged fields
+    position += request_header_version(key, version) >= 2  # no tagged fields
+    if key == ApiKey.INCREMENTAL_ALTER_CONFIGS:
+        calls = IncrementalAlterConfigsRequest.decode(frame, version, position)
+        names = [one.resource_name for one in calls.resources]
+        return calls.validate_only and names in ([f"{MIRROR}list"], [f"{MIRROR}status"])
     request = MetadataRequest.decode(frame, version, position)
     return not (request.topics and request.allow_auto_topic_creation)
 

@@ -90,14 +90,19 @@ def show_one(request: PageRequest) -> View:
         },
     )
     settings = {one.name: one.value for one in topics.settings_of(user, topic.name) or ()}
+    mirror = user.admin.mirror_of(topic.name) if settings else None
     values = {
+        "mirror": mirror,
         "page": page,
         "facts": facts,
         "settings": settings,
-        "may_alter": user.may(Operation.ALTER, _TOPIC, topic.name) and not topic.internal,
+        "may_alter": user.may(Operation.ALTER, _TOPIC, topic.name)
+        and not (topic.internal or mirror),
         "may_delete": user.may(Operation.DELETE, _TOPIC, topic.name) and not topic.internal,
         "stores_schemas": topic.name == request.shared.settings.schemas_topic,
-        "why_not_empty": _why_not_empty(request, topic, settings.get("cleanup.policy")),
+        "why_not_empty": "a mirrored topic keeps what its source keeps"
+        if mirror
+        else _why_not_empty(request, topic, settings.get("cleanup.policy")),
     }
     return View("topic.html", {"topic": topic, **values})
 

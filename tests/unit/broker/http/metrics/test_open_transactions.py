@@ -22,7 +22,8 @@ def partition(*opened_ms: int, role: Role = Role.LEADER) -> Any:
         data = batch(1, producer_id=producer_id, sequence=0, transactional=True)
         producers.update(read_header(data), seen_ms)
     return SimpleNamespace(
-        machine=SimpleNamespace(role=role), log=SimpleNamespace(producers=producers)
+        machine=SimpleNamespace(role=role),
+        log=SimpleNamespace(producers=producers, config=SimpleNamespace(is_mirrored=False)),
     )
 
 
