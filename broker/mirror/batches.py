@@ -119,7 +119,8 @@ def next_piece(
     piece = Piece(offset)
     try:
         for position, header in islice(whole_batches(data), PIECE_BATCHES_MAX):
-            if position >= PIECE_BYTES or header.next_offset > source_end:
+            is_full = piece.batches and position + header.size > PIECE_BYTES
+            if is_full or header.next_offset > source_end:
                 break
             if header.last_offset_delta < 0 or not crc_matches(data, position, header):
                 raise DecodeError(f"the batch at offset {header.base_offset} has a wrong CRC")
@@ -164,9 +165,12 @@ def _add(
 
 
 def _local_id(header: BatchHeader, open_ids: Container[int]) -> int:
-    """After a reversal, the markers of the other side's failover end this cluster's own
-    transactions."""
-    own_id = header.producer_id - MIRRORED_ID_MIN
-    if 0 <= own_id < MIRRORED_ID_MIN and header.is_control and own_id in open_ids:
-        return own_id
-    return renumber(header.producer_id)
+    """A transaction that is open in the copy keeps its id, even if the source has changed it."""
+    producer_id = header.producer_id
+    if producer_id >= MIRRORED_ID_MIN and header.is_transactional:
+        if producer_id >= DERIVED_ID_MIN:  # the source was restored from its backup
+            if (earlier_id := renumber(producer_id - DERIVED_ID_MIN)) in open_ids:
+                return earlier_id
+        elif (own_id := producer_id - MIRRORED_ID_MIN) < MIRRORED_ID_MIN and own_id in open_ids:
+            return own_id  # the link is reversed, and the other side's failover has aborted it
+    return renumber(producer_id)
