@@ -11,8 +11,10 @@ from typing import Final
 from broker.mirror.context import MirrorContext
 from broker.mirror.copier import Copier
 from broker.mirror.links import Links
+from broker.mirror.monitor import Monitor
 from broker.mirror.reservations import Reservations
 from broker.mirror.runner import Runners
+from broker.mirror.verify import Verifier
 from ottla.core.problems import Problem
 
 logger = logging.getLogger(__name__)
@@ -35,6 +37,10 @@ class MirrorService:
         self._problems: list[Callable[[], Iterable[Problem]]] = []
         self.runners = Runners(context)
         self._link_tasks.append(self.runners.run)
+        self.monitor = Monitor(context, self.copier, self.runners, lambda name: {})
+        self._link_tasks.append(self.monitor.run)
+        self._problems.append(self.monitor.problems)
+        Verifier(context)
 
     def problems(self) -> Iterator[Problem]:
         for problems in self._problems:

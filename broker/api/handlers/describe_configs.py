@@ -46,6 +46,7 @@ from broker.shares.state.interfaces import ShareKey
 from controller.bounds import check_count
 from controller.state import ALL_BROKERS, CLIENT_METRICS, GROUP, TOPIC
 from ottla.core.accounts import USERS
+from ottla.core.archive_names import MIRROR_SETTING
 from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS
 from ottla.core.config_spec import ConfigType
 from ottla.core.deleted_topics import LISTING
@@ -304,6 +305,13 @@ def _describe(
             if (kind, key) not in defaults:
                 defaults[kind, key] = view.own(configs[key], {}, source)
             entries.append(defaults[kind, key])
+    if (
+        kind == TOPIC
+        and MIRROR_SETTING in (names or ())
+        and state.is_mirrored(state.topic_ids[name])
+    ):
+        copy = state.mirrored_topics[state.topic_ids[name]]
+        entries.append(of_report(MIRROR_SETTING, f"{copy.state} {copy.link}"))
     return entries
 
 

@@ -17,6 +17,7 @@ from broker.http.metrics.coordinators import (
 )
 from broker.http.metrics.damage import damage_families
 from broker.http.metrics.families import Family, LeftOut
+from broker.http.metrics.mirror import mirror_families
 from broker.http.metrics.network import audit_families, network_families, telemetry_families
 from broker.http.metrics.replicas import (
     open_transaction_families,
@@ -72,6 +73,8 @@ def broker_families(
         yield from damage_families(broker.services.scrubber, broker.repair)
     if broker.archive is not None:
         yield from archive_families(broker.archive)
+    mirror = broker.mirror.service
+    yield from mirror_families(mirror.monitor.latest.values() if mirror else ())
     share_runtime, share_leader = broker.share_coordinator.runtime, broker.shares.opened
     yield from runtime_families([broker.groups.runtime, broker.transactions.runtime, share_runtime])
     yield from delivery_families(share_leader.partitions if share_leader else None, left_out)
