@@ -1,0 +1,201 @@
+"""The source is a fake Kafka behind pairs of sockets."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import threading
+from dataclasses import replace
+
+import pytest
+
+from broker.coordinators.groups.mirrored_offsets import OffsetCopy
+from broker.mirror import groups
+from broker.mirror.clients import ACTIVE_MS_MAX, Movements, find_clients
+from broker.mirror.source import Source, SourceError
+from broker.mirror.source_groups import read_groups
+from broker.mirror.topics import read_settings, unreadable
+from controller.mirror_state import MirrorLink, MirrorSecurity
+from ottla.client.group_admin import committed_offsets
+from ottla.client.network import SocketNetwork, SocketTransport
+from ottla.core.errors import ErrorCode, InvariantError
+from ottla.protocol.api import ApiKey, api_spec
+from tests.support.client.fake_kafka import FakeKafka
+from tests.support.in_loop import in_loop
+from tests.support.waiting import async_wait_until
+
+KAFKA_2_1 = {
+    ApiKey.API_VERSIONS: 2,
+    ApiKey.FETCH: 10,
+    ApiKey.LIST_OFFSETS: 4,
+    ApiKey.METADATA: 7,
+    ApiKey.OFFSET_FETCH: 5,
+    ApiKey.DESCRIBE_GROUPS: 2,
+    ApiKey.LIST_GROUPS: 2,
+    ApiKey.DESCRIBE_CONFIGS: 2,
+}
+
+
+class Kafka(FakeKafka):
+    versions = None
+    hangs = False
+
+    @property
+    def link(self) -> MirrorLink:
+        return MirrorLink("l", tuple(self.bootstrap.split(",")), "fake")
+
+    def _api_versions(self, request, node_id):
+        response = super()._api_versions(request, node_id)
+        if self.versions:
+            served = (one for one in response.api_keys if one.api_key in self.versions)
+            response.api_keys = [replace(k, max_version=self.versions[k.api_key]) for k in served]
+        return response
+
+    def accept(self, host, port, timeout_ms):
+        fake = self.connect(host, port, timeout_ms)
+        near, far = socket.socketpair()
+
+        def serve() -> None:
+            with far, contextlib.suppress(OSError):
+                while True:
+                    self.serve(fake, bytes(SocketTransport(far).receive(90_000)))
+                    if not self.hangs:
+                        response = fake.receive(90_000)
+                        far.sendall(len(response).to_bytes(4) + response)
+
+        threading.Thread(target=serve, daemon=True).start()
+        return SocketTransport(near)
+
+
+@pytest.fixture
+def kafka(monkeypatch) -> Kafka:
+    kafka = Kafka()
+    kafka.create("t", 2)
+    kafka.committed = {("t", 0): 0, ("t", 1): -1}
+    monkeypatch.setattr(SocketNetwork, "connect", kafka.accept)
+    return kafka
+
+
+@pytest.fixture
+def source(kafka):
+    with contextlib.closing(Source(kafka.link)) as source:
+        yield source
+
+
+@in_loop
+async def test_nothing_is_changed_or_created_at_the_source(kafka, source) -> None:
+    kafka.auto_create = True
+    assert (await source.topics(["new"])).errors == {"new": ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
+    kafka.seen.clear()
+    for name in (
+        "PRODUCE",
+        "METADATA",
+        "DELETE_TOPICS",
+        "OFFSET_COMMIT",
+        "INCREMENTAL_ALTER_CONFIGS",
+    ):
+        spec = api_spec(ApiKey[name])
+        with pytest.raises(InvariantError):
+            await source.request(None, spec.key, spec.request_type(), spec.response_type)
+    with pytest.raises(InvariantError):
+        await source.call(committed_offsets, "readers")
+    assert (kafka.seen, [*kafka.topics]) == ([], ["t"])
+
+
+@pytest.mark.parametrize(
+    ("change", "text"),
+    [
+        ({"source_cluster_id": "former"}, "belongs to cluster fake"),
+        ({"security": MirrorSecurity(is_tls=True, ca_pem="secret")}, "authority"),
+        ({"security": MirrorSecurity(is_tls=True, certificate_pem="secret")}, "certificate"),
+        ({"security": MirrorSecurity(password="secret")}, "user"),
+    ],
+)
+@in_loop
+async def test_a_wrong_link_is_explained_without_its_secret(kafka, change, text) -> None:
+    with (
+        contextlib.closing(Source(replace(kafka.link, **change))) as source,
+        pytest.raises(SourceError, match=text) as raised,
+    ):
+        await source.topics()
+    assert "secret" not in str(raised.value)
+
+
+@in_loop
+async def test_an_unreachable_source_is_read_once_it_returns(kafka, source) -> None:
+    kafka.down = {1, 2, 3}
+    with pytest.raises(SourceError, match="unreachable at .*connection refused"):
+        await source.topics()
+    kafka.down.clear()
+    assert [*(await source.topics()).found] == ["t"]
+
+
+@in_loop
+async def test_closing_interrupts_a_request(kafka, source) -> None:
+    await source.topics()
+    kafka.hangs, spec = True, api_spec(ApiKey.LIST_GROUPS)
+    call = source.request(None, spec.key, spec.request_type(), spec.response_type, 80_000)
+    task = asyncio.create_task(call)
+    await async_wait_until(lambda: kafka.requests(spec.key))
+    source.close()
+    with pytest.raises(SourceError, match="closed"):
+        await task
+
+
+@in_loop
+async def test_kafka_2_1_is_the_oldest_source(kafka, source) -> None:
+    kafka.old_api_versions, kafka.versions = True, KAFKA_2_1 | {ApiKey.FETCH: 8}
+    with pytest.raises(SourceError, match="older than Kafka 2.1"):
+        await source.topics()
+    kafka.versions, kafka.topic_configs["t"] = KAFKA_2_1, {"cleanup.policy": "compact"}
+    assert await source.offsets([("t", 1)]) == {("t", 1): 0}
+    assert (await source.call(read_settings, ["t"]))["t"].values["cleanup.policy"] == "compact"
+    assert await source.call(unreadable, ["t"]) == []
+    assert (await source.call(read_groups, bool, require_stable=True)).offsets
+    clients = await source.call(
+        find_clients, ["t"], grown={("t", 0): 5}, committed={("g", "t"): 7}, timestamp_ms=0
+    )
+    assert [(c.kind, c.name, c.idle_ms) for c in clients] == [
+        ("group", "g", 7),
+        ("producer", "", 5),
+    ]
+
+
+@in_loop
+async def test_a_committed_offset_0_is_read(source) -> None:
+    found = await source.call(read_groups, bool)
+    assert (found.offsets, found.faults) == ({"readers": {("t", 0): (0, "")}}, [])
+
+
+@in_loop
+async def test_a_failing_broker_or_group_is_reported_and_stops_no_other(kafka, source) -> None:
+    kafka.groups.insert(0, ("hidden", "consumer", "Empty", "classic"))
+    kafka.errors[ApiKey.LIST_GROUPS].append(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+    kafka.errors[ApiKey.OFFSET_FETCH].append(ErrorCode.GROUP_AUTHORIZATION_FAILED)
+    kafka.create("__consumer_offsets", 3)
+    kafka.down = {2}
+    found = await source.call(read_groups, bool)
+    assert "readers" in found.offsets
+    texts = ("broker 1", "Describe on group 'hidden'", "no coordinator")
+    assert all(text in fault for text, fault in zip(texts, found.faults, strict=True))
+
+
+def test_a_value_counts_as_moving_for_a_while_after_its_change() -> None:
+    movements = Movements()
+    for now_ms, value in enumerate((1, 2, 2)):
+        movements.note({"moved": value, "idle": 1}, now_ms)
+    assert (movements.recent(5), movements.recent(1 + ACTIVE_MS_MAX)) == ({"moved": 4}, {})
+
+
+@pytest.mark.parametrize(("count", "size", "length"), [(120, 1, 0), (3, 700, 0), (3, 9, 30_000)])
+def test_calls_to_coordinators_are_bounded_and_complete(count, size, length) -> None:
+    offsets = [OffsetCopy("t", index, 1, 1, "m" * length, 1) for index in range(size)]
+    sent = []
+    for part in groups.in_parts([groups.GroupCopy(str(n), False, offsets) for n in range(count)]):
+        rows = [(group.group_id, one.partition) for group in part for one in group.offsets]
+        assert len(part) <= groups.GROUPS_PER_CALL
+        assert len(rows) <= groups.OFFSETS_PER_CALL
+        assert (len(rows) - 1) * length < groups.METADATA_LENGTH_PER_CALL
+        sent += rows
+    assert sent == [(str(n), index) for n in range(count) for index in range(size)]
