@@ -1,0 +1,146 @@
+"""Opens copies for writes as they are, and records what they may lack (switch_state.py).
+
+The ends and the open transactions are stored before any marker is written, so the report is the
+same after a crash at any step. A topic whose partitions are not available delays no other for long.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from broker.mirror.late_writes import read_logs
+from broker.mirror.source import Source, SourceError
+from broker.mirror.switch_state import NOTE, chosen, in_state, note_of, noted, store
+from broker.mirror.tails import PRODUCERS_MAX, Faults, Tail, Tails, sentences, uncommitted
+from controller.mirror_state import MirroredTopic, MirrorState
+from ottla.client.leaders import TopicPartition
+from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
+from ottla.core.problems import named
+from storage.time_slicing import paced
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+SOURCE_MS_MAX: Final = 1_500
+LEADERS_MS_MAX: Final = 10_000
+MARKERS_MS: Final = 60_000
+"""A source may write the markers of one transaction this far apart, as during an election."""
+
+
+class Failover:
+    """Methods raise ProtocolError, and may be repeated."""
+
+    def __init__(self, context: MirrorContext, tails: Tails, request: SwitchRequest) -> None:
+        self._context = context
+        self._tails = tails
+        self._request = request
+        self._source_ends: dict[TopicPartition, int] = {}
+
+    async def run(self, source: Source, *, is_trial: bool) -> SwitchReport:
+        context, request = self._context, self._request
+        notes = await self._ask_source(source)
+        if is_trial:
+            unfinished = self._begun() | self._unfinished()
+            measured, faults = await self._measured(unfinished, 0, is_final=False)
+            topics = tuple(map(note_of, measured.values()))
+            return SwitchReport(topics=topics, obstacles=tuple(sentences(faults)), notes=notes)
+        link = None if request.topics else replace(context.link(request.name), is_promoted=True)
+        await store(context, self._begun().values(), link=link)
+        obstacles = sentences(await self.finish(LEADERS_MS_MAX))
+        if waiting := [*self._unfinished()]:
+            obstacles.append(f"the cluster opens {named('topic', waiting)} as soon as it can")
+        return SwitchReport(obstacles=tuple(obstacles), notes=notes)
+
+    async def finish(self, wait_ms: int) -> Faults:
+        """Continue from the stored state. Return what the remaining topics wait for."""
+        context = self._context
+        if not (unfinished := self._unfinished()):
+            return {}
+        measured, faults = await self._measured(unfinished, wait_ms, is_final=True)
+        await store(context, (one for name, one in measured.items() if one != unfinished[name]))
+        ready = {name: one for name, one in self._unfinished().items() if name in measured}
+        _, more = await self._tails.wait(
+            self._request.name, ready, unaborted, wait_ms, aborting=ready.values()
+        )
+        done = ready.keys() - {name for name, _ in more}
+        await store(context, (replace(ready[name], state=MirrorState.PROMOTED) for name in done))
+        return faults | more
+
+    def _topics(self, *states: MirrorState) -> dict[str, MirroredTopic]:
+        request = self._request
+        return in_state(chosen(self._context.state, request.name, request.topics), *states)
+
+    def _unfinished(self) -> dict[str, MirroredTopic]:
+        return {
+            n: one for n, one in self._topics(MirrorState.PROMOTING).items() if NOTE in one.notes
+        }
+
+    def _begun(self) -> dict[str, MirroredTopic]:
+        """The first state to store for each topic whose failover has not begun."""
+        begun = {}
+        for name, one in paced(self._topics(MirrorState.MIRRORING, MirrorState.STOPPED).items()):
+            note = PromotedTopic(
+                name=name,
+                source_topic_id=one.source_topic_id.hex(),
+                is_failover=True,
+                stop_reason=one.reason,
+            )
+            begun[name] = noted(one, MirrorState.PROMOTING, note)
+        return begun
+
+    async def _ask_source(self, source: Source) -> tuple[str, ...]:
+        """A source that responds makes the report more exact. Returns notes."""
+        with contextlib.suppress(SourceError, TimeoutError):
+            async with asyncio.timeout(SOURCE_MS_MAX / 1000):
+                _, logs = await source.call(read_logs, [*self._topics(*MirrorState)])
+            self._source_ends = {key: log.stop for key, log in logs.items()}
+        if not self._source_ends:
+            return ()
+        return ("The source still responds. Stop its clients, or both clusters accept writes.",)
+
+    async def _measured(
+        self, topics: Mapping[str, MirroredTopic], wait_ms: int, *, is_final: bool
+    ) -> tuple[dict[str, MirroredTopic], Faults]:
+        """Those of `topics` whose ends are known, with the ends in their notes."""
+        measured = {name: one for name, one in paced(topics.items()) if note_of(one).end_offsets}
+        names = topics.keys() - measured.keys()
+        fault_of = uncommitted if is_final else lambda tail: ""
+        tails, faults = await self._tails.wait(self._request.name, names, fault_of, wait_ms)
+        by_topic: dict[str, list[Tail]] = defaultdict(list)
+        for key, tail in paced(sorted(tails.items())):
+            source_end = self._source_ends.get(key, tail.source_end_offset)
+            by_topic[tail.topic].append(replace(tail, source_end_offset=source_end))
+        has_all = not faults and len(names) == len(chosen(self._context.state, self._request.name))
+        doubtful_ms = _complete_ms(tails.values()) - MARKERS_MS if has_all else 0
+        for name in paced(names - {name for name, _ in faults}):
+            note = with_tails(note_of(topics[name]), by_topic[name], doubtful_ms)
+            measured[name] = noted(topics[name], MirrorState.PROMOTING, note)
+        return measured, faults
+
+
+def with_tails(note: PromotedTopic, tails: Sequence[Tail], doubtful_ms: int) -> PromotedTopic:
+    """A transaction that ended after `doubtful_ms` may have parts that never arrived."""
+    ended = sorted((one for tail in tails for one in tail.ended), reverse=True)
+    doubtful = {producer_id: None for seen_ms, producer_id in ended if seen_ms >= doubtful_ms}
+    return replace(
+        note,
+        end_offsets=tuple(tail.end_offset for tail in tails),
+        source_end_offsets=tuple(tail.source_end_offset for tail in tails),
+        complete_timestamp_ms=_complete_ms(tails) or None,
+        aborted_count=sum(tail.open_count for tail in tails),
+        aborted=tuple(one for tail in tails for one in tail.open)[:PRODUCERS_MAX],
+        doubtful_producer_ids=tuple(doubtful)[:PRODUCERS_MAX],
+    )
+
+
+def unaborted(tail: Tail) -> str:
+    return "a transaction is still open" if tail.open_count else uncommitted(tail)
+
+
+def _complete_ms(tails: Collection[Tail]) -> int:
+    return min((tail.complete_timestamp_ms for tail in tails), default=0)

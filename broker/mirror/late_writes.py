@@ -1,0 +1,139 @@
+"""Watches the source of promoted topics for records that this cluster lacks.
+
+The comparison is with the stored ends, so a new runner finds the same. A source that does not
+respond is no problem after a switch, and the last finding stays.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
+from broker.mirror.switch_state import chosen, promoted
+from controller.mirror_state import MirrorLink
+from ottla.client import mirror
+from ottla.client.cluster import Cluster
+from ottla.client.leaders import TopicPartition
+from ottla.client.log_ends import bounds_of
+from ottla.core.errors import ProtocolError
+from ottla.core.mirror import Action, Selection
+from ottla.core.mirror_switch import LinkPromotion, PromotedTopic
+from ottla.core.problems import Problem, ProblemKind, named
+from storage.time_slicing import Work
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+logger = logging.getLogger(__name__)
+
+INTERVAL_MS: Final = 3_000
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    late_records: Mapping[str, int] = field(default_factory=dict)
+    """The source's offsets beyond the promotion, by topic."""
+    is_split: bool = False
+    """Whether the source of a link that has failed over responds, and does not follow."""
+
+
+class LateWrites:
+    def __init__(self, context: MirrorContext) -> None:
+        self._context = context
+        self._findings: dict[str, Finding] = {}
+
+    def problems(self, name: str) -> Iterator[Problem]:
+        """Only the runner of the link knows them."""
+        found = self._findings.get(name, Finding())
+        if count := sum(found.late_records.values()):
+            cause = (
+                f"has {count:,} record{'' if count == 1 else 's'} beyond the switch in "
+                f"{named('topic', sorted(found.late_records))}, which this cluster lacks"
+            )
+        elif found.is_split:
+            cause = "runs after the failover, so both clusters accept writes"
+        else:
+            return
+        yield Problem(
+            ProblemKind.MIRROR_SOURCE_WRITTEN,
+            f"the source of the mirror '{name}' {cause}",
+            "move its clients and any late records here; then reverse or delete the link",
+        )
+
+    async def watch(self, name: str) -> None:
+        """Runs until cancelled."""
+        context = self._context
+        try:
+            while (link := context.state.mirror_links.get(name)) is not None:
+                with contextlib.closing(Source(link)) as source:
+                    while context.state.mirror_links.get(name) == link:
+                        await self._look(link, source)
+                        await asyncio.sleep(INTERVAL_MS / 1000)
+        finally:
+            self._findings.pop(name, None)
+
+    async def _look(self, link: MirrorLink, source: Source) -> None:
+        topics = await Work(lambda: promoted(chosen(self._context.state, link.name)))
+        before = self._findings.get(link.name, Finding())
+        try:
+            found = await source.call(_find, link, topics) if topics else Finding()
+        except SourceError:
+            found = Finding(before.late_records)
+        self._findings[link.name] = found
+        if (
+            found.late_records.keys() - before.late_records.keys()
+            or found.is_split > before.is_split
+        ):
+            logger.error("%s", next(self.problems(link.name)))
+
+
+def read_logs(
+    cluster: Cluster, names: Collection[str]
+) -> tuple[SourceTopics, dict[TopicPartition, range]]:
+    """The offsets of the partitions whose leaders respond."""
+    topics = read_topics(cluster, names)
+    partitions = [(t.name, one.index) for t in topics.found.values() for one in t.partitions]
+    return topics, bounds_of(cluster, partitions)[0]
+
+
+def read_promotion(cluster: Cluster, link_name: str) -> LinkPromotion:
+    return mirror.ask(cluster, Action.PROMOTION, Selection(name=link_name), LinkPromotion)
+
+
+def late_records(
+    topics: Sequence[PromotedTopic], ids: Mapping[str, str], logs: Mapping[TopicPartition, range]
+) -> dict[str, int]:
+    """`ids` are those of the source's topics. All records of a recreated topic are late."""
+    common = {
+        (one.name, index): end if source_end is None else min(end, source_end)
+        for one in topics
+        if one.source_topic_id in ("", ids.get(one.name))
+        for index, (end, source_end) in enumerate(
+            zip(one.end_offsets, one.source_end_offsets, strict=True)
+        )
+    }
+    late: Counter[str] = Counter()
+    for key, log in logs.items():
+        late[key[0]] += max(log.stop - common.get(key, 0), 0)
+    return dict(+late)
+
+
+def _find(cluster: Cluster, link: MirrorLink, topics: Sequence[PromotedTopic]) -> Finding:
+    listed, logs = read_logs(cluster, [one.name for one in topics])
+    if not listed.found:
+        return Finding()
+    # Afterwards, because the logs of a source that follows grow too. A Kafka gets no Ottla call.
+    copy = mirror.of_topic(cluster, min(listed.found))
+    if link.is_promoted and copy is not None and copy.link == link.name:
+        with contextlib.suppress(ProtocolError):  # without the right to ask, the warning stays
+            if read_promotion(cluster, link.name).generation > link.generation:
+                return Finding()
+    ids = {name: topic.topic_id.hex() for name, topic in listed.found.items()}
+    has_failed_over = any(one.is_failover and one.name in ids for one in topics)
+    return Finding(late_records(topics, ids, logs), is_split=link.is_promoted and has_failed_over)

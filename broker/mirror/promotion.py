@@ -1,0 +1,228 @@
+"""The planned switch: opens copies for writes only if they equal a source that stands still.
+
+1. Sample the source twice, QUIET_MS apart.
+2. Wait until each copy has committed exactly the source's records.
+3. Copy the settings, the rights and the offsets of groups a last time.
+4. Stop the copying, and check both sides again: a part of a transaction may have just arrived.
+5. Open all topics in one command.
+
+No step writes to a log, so a promotion that ends before step 5 can return to mirroring.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from broker.mirror.clients import find_clients
+from broker.mirror.source import Source, SourceError
+from broker.mirror.standstill import Sample, consumers, grown, has_read_all, movements, sample
+from broker.mirror.switch_state import NOTE, Refused, chosen, in_state, noted, refuse, store
+from broker.mirror.tails import Tail, Tails, sentences, uncommitted, unwritable
+from broker.mirror.topics import is_recreated, is_selected
+from controller.mirror_state import MirroredTopic, MirrorState
+from ottla.client.errors import sentence
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import SourceClient
+from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
+from ottla.core.problems import named
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+    from broker.mirror.runner import LinkRunner
+
+QUIET_MS: Final = 1_500
+"""Longer than the pause of a client that writes or commits once a second."""
+DRAIN_MS_MAX: Final = 15_000
+SYNC_MS_MAX: Final = 5_000
+"""For retries, as while a coordinator loads."""
+_RETRY_MS: Final = 200
+
+
+class Promotion:
+    """One attempt. `run` raises Refused or ProtocolError, and `undo` must follow then."""
+
+    def __init__(
+        self,
+        context: MirrorContext,
+        tails: Tails,
+        runner: LinkRunner,
+        source: Source,
+        request: SwitchRequest,
+    ) -> None:
+        self._context = context
+        self._tails = tails
+        self._runner = runner
+        self._source = source
+        self._request = request
+        self._link = context.link(request.name)
+        self._copies: dict[str, MirroredTopic] = {}
+
+    async def run(self, *, is_trial: bool) -> SwitchReport:
+        first = await self._choose()
+        if any(self._differences(first)) and not is_trial:
+            await self._sync(with_offsets=False)
+            first = await self._choose()
+        refuse(self._differences(first))
+        await asyncio.sleep(QUIET_MS / 1000)
+        await self._check_source(first)
+        notes = await self._check_members(first)
+        await self._check_copies(partial(_undrained, first))
+        topics = tuple(_promoted(name, one, first) for name, one in self._copies.items())
+        if not is_trial:
+            notes += await self._sync(with_offsets=True)
+            await self._open(first, topics)
+        return SwitchReport(topics=topics, notes=tuple(notes))
+
+    async def _choose(self) -> Sample:
+        name = self._link.name
+        if self._link.is_paused:
+            raise Refused(f"the mirror is paused; run 'ottla mirror resume {name}' first")
+        topics = chosen(self._context.state, name, self._request.topics)
+        refuse(
+            f"topic '{topic}' is {one.state}: {one.reason or 'its failover has not ended'}; 'ottla "
+            f"mirror failover {name} --topic {topic}' opens it as it is"
+            for topic, one in in_state(topics, MirrorState.STOPPED, MirrorState.PROMOTING).items()
+        )
+        self._copies = in_state(topics, MirrorState.MIRRORING)
+        return await sample(self._link, self._source, self._copies)
+
+    def _differences(self, found: Sample) -> Iterator[str]:
+        """The topics and partitions that only one side has."""
+        state, link = self._context.state, self._link
+        for name, copy in self._copies.items():
+            original, local = found.topics.found.get(name), state.topics.get(copy.topic_id)
+            if original is None or local is None or is_recreated(copy, original):
+                yield (
+                    f"topic '{name}' is deleted, recreated or hidden from the link's user; 'ottla "
+                    f"mirror status {link.name}' shows what to do"
+                )
+            elif len(original.partitions) != len(local.partitions):
+                yield (
+                    f"topic '{name}' has {len(original.partitions)} partitions at the source and "
+                    f"{len(local.partitions)} here; try again when the link has added them"
+                )
+        if self._request.topics or link.is_promoted:
+            return
+        known = {*self._copies, *in_state(chosen(state, link.name), MirrorState.PROMOTED)}
+        selected = {n for n, t in found.topics.found.items() if is_selected(self._context, link, t)}
+        selected.update(filter(link.selects_topic, (*found.topics.errors, *self._runner.skipped)))
+        for name in sorted(selected - known):
+            reason = self._runner.skipped.get(name, "it is new; try again in a few seconds")
+            yield f"the source's topic '{name}' has no copy: {reason}"
+        if not selected and not known:
+            yield "the link has no topic; check its patterns, and its user's rights at the source"
+
+    async def _check_source(self, first: Sample) -> None:
+        latest = await sample(self._link, self._source, self._copies)
+        refuse(self._differences(latest))
+        if any(movements(first, latest)):
+            try:
+                clients = await self._clients(first, latest)
+            except SourceError:
+                clients = ()
+            refuse(movements(first, latest, clients))
+
+    async def _check_members(self, first: Sample) -> list[str]:
+        """A consumer may commit less often than the source is sampled. Returns notes."""
+        if not self._link.syncs_groups:
+            return ["The link copies no offsets of groups."]
+        groups = [one for one in await self._clients(first, first) if one.kind == "group"]
+        if not self._request.allows_members:
+            refuse(
+                f"group '{one.name}' has members at the source that may still commit; stop "
+                f"{consumers(one)}, or add --allow-members if they have ended without leaving"
+                for one in groups
+                if self._link.selects_group(one.name) and not has_read_all(one, first)
+            )
+        names = [one.name for one in groups if one.topics]
+        return [f"The source still has members of {named('group', names)}."] if names else []
+
+    async def _clients(self, first: Sample, latest: Sample) -> tuple[SourceClient, ...]:
+        return await self._source.call(
+            find_clients,
+            {*self._copies},
+            grown=dict.fromkeys(grown(first, latest), 0),
+            committed={},
+            timestamp_ms=self._context.clock.timestamp_ms(),
+        )
+
+    async def _check_copies(self, fault_of: Callable[[Tail], str]) -> None:
+        _, faults = await self._tails.wait(self._link.name, self._copies, fault_of, DRAIN_MS_MAX)
+        refuse(sentences(faults))
+
+    async def _sync(self, *, with_offsets: bool) -> list[str]:
+        clock = self._context.clock
+        deadline_ms = clock.now_ms() + SYNC_MS_MAX
+        while True:
+            try:
+                return await self._runner.final_sync({*self._copies} if with_offsets else ())
+            except ProtocolError as error:
+                if error.code is ErrorCode.NOT_CONTROLLER:
+                    raise
+                if clock.now_ms() >= deadline_ms:
+                    raise Refused(sentence(error)) from error
+            await asyncio.sleep(_RETRY_MS / 1000)
+
+    async def _open(self, first: Sample, topics: tuple[PromotedTopic, ...]) -> None:
+        context, name = self._context, self._link.name
+        await store(
+            context, (replace(t, state=MirrorState.PROMOTING) for t in self._copies.values())
+        )
+        frozen = _frozen(context, name)
+        if self._copies.keys() - frozen.keys():
+            raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker runs the mirror")
+        await self._check_source(first)
+        await self._check_copies(partial(_unequal, first))
+        originals = [first.topics.found[one] for one in self._copies]
+        leader_epochs = [one.leader_epoch for topic in originals for one in topic.partitions]
+        await store(
+            context,
+            (noted(frozen[one.name], MirrorState.PROMOTED, one) for one in topics),
+            link=None if self._request.topics else replace(context.link(name), is_promoted=True),
+            leader_epoch_min=max(leader_epochs, default=0) + 1,
+        )
+
+
+async def undo(context: MirrorContext, link_name: str) -> None:
+    """Let the topics of a refused or interrupted promotion mirror again."""
+    frozen = _frozen(context, link_name).values()
+    await store(context, (replace(one, state=MirrorState.MIRRORING) for one in frozen))
+
+
+def _frozen(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
+    promoting = in_state(chosen(context.state, link_name), MirrorState.PROMOTING)
+    return {name: one for name, one in promoting.items() if NOTE not in one.notes}
+
+
+def _undrained(first: Sample, tail: Tail) -> str:
+    end_offset = first.end_offsets.get((tail.topic, tail.index), 0)
+    if not tail.is_verified or tail.end_offset < end_offset:
+        return (
+            tail.problem or "the copy is behind; try again when 'ottla mirror status' shows no lag"
+        )
+    # If the source has grown, its next sample names the producer.
+    return _unequal(first, tail) if tail.end_offset == end_offset else ""
+
+
+def _unequal(first: Sample, tail: Tail) -> str:
+    if tail.end_offset != first.end_offsets.get((tail.topic, tail.index)):
+        return "the copy does not end where the source does; try again"
+    if tail.open_count:
+        return "the copy has an open transaction, which only a failover aborts"
+    return unwritable(tail) or uncommitted(tail)
+
+
+def _promoted(name: str, copy: MirroredTopic, found: Sample) -> PromotedTopic:
+    ends = tuple(
+        found.end_offsets[name, i] for i in range(len(found.topics.found[name].partitions))
+    )
+    return PromotedTopic(
+        name=name,
+        source_topic_id=copy.source_topic_id.hex(),
+        end_offsets=ends,
+        source_end_offsets=ends,
+    )

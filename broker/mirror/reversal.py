@@ -1,0 +1,298 @@
+"""Lets this cluster, a former source, follow the cluster that was promoted.
+
+1. Read the other cluster's promotion, and compare this cluster's logs with its ends.
+2. Store the link, and adopt the topics as stopped, in one command. They refuse writes from here on.
+3. Compare again. A topic without extra records starts to mirror. Any other is renamed and created
+   anew, in one command.
+4. Wait until the copier has compared the last batches. If it stops a topic, repeat step 3.
+
+The other cluster is only read. The new link's generation is one above that of the promoted link.
+A cluster follows only a higher generation than its own, so the two never follow each other.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from broker.archive.restore_plan import listed
+from broker.mirror.definition import changed_link, new_link
+from broker.mirror.failover import LEADERS_MS_MAX, unaborted
+from broker.mirror.late_writes import read_promotion
+from broker.mirror.source import Source, SourceError, lacks_right
+from broker.mirror.switch_state import Refused, chosen, in_state, refuse, store
+from broker.mirror.tails import Tail, Tails, sentences, uncommitted
+from broker.mirror.topics import is_selected, new_mirrors
+from controller.mirror_commands import check_link
+from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
+from controller.state import INTERNAL_TOPICS, ClusterState
+from ottla.client.errors import sentence
+from ottla.client.model import TopicDescription
+from ottla.core.backup import as_json, from_json
+from ottla.core.errors import ErrorCode
+from ottla.core.mirror import LinkRequest
+from ottla.core.mirror_switch import (
+    DivergedTopic,
+    LinkPromotion,
+    PromotedTopic,
+    ReverseReport,
+    ReverseRequest,
+)
+from ottla.core.problems import named
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+UNFINISHED: Final = "its reversal has not ended; repeat 'ottla mirror reverse'"
+ASIDE_PREFIX: Final = "diverged-"
+"""A prefix, so that a consumer of a pattern such as `orders.*` does not read the records again."""
+_ASIDE: Final = "reversal.aside"
+_NAME_LENGTH_MAX: Final = 249
+_INHERITED: Final = (
+    *("topics", "excluded_topics", "groups", "excluded_groups", "bytes_per_second"),
+    *("syncs_groups", "syncs_rights", "syncs_schemas"),
+)
+
+
+def requested_link(state: ClusterState, request: ReverseRequest) -> MirrorLink:
+    """A link that reaches the promoted cluster. Raises Refused or INVALID_REQUEST."""
+    wanted = LinkRequest(name=request.name, bootstrap=request.bootstrap, security=request.security)
+    if (stored := state.mirror_links.get(request.name)) is not None:
+        return changed_link(stored, wanted)
+    if not request.bootstrap:
+        raise Refused("name the brokers of the promoted cluster with --from")
+    return new_link(wanted)
+
+
+def reversed_link(link: MirrorLink, other: LinkPromotion, cluster_id: str) -> MirrorLink:
+    """The link to store in the cluster `cluster_id`. Raises Refused."""
+    if other.link.source_cluster_id != cluster_id:
+        raise Refused(
+            f"the other cluster's mirror '{link.name}' followed cluster "
+            f"{other.link.source_cluster_id}, and this is {cluster_id}; a new cluster follows with "
+            "'ottla mirror create'"
+        )
+    is_repeated = link.generation > other.generation and not link.is_promoted
+    if link.revision and link.generation >= other.generation and not is_repeated:
+        raise _wrong_side(link)
+    if not other.is_complete:
+        raise Refused(
+            "the other cluster still follows this one; promote or fail over its whole mirror first"
+        )
+    if other.has_hidden_topics:
+        raise Refused(lacks_right("Describe", "some promoted topics"))
+    if is_repeated:
+        return link
+    inherited = {name: getattr(other.link, name) for name in _INHERITED}
+    return replace(
+        link, **inherited, generation=other.generation + 1, is_promoted=False, is_paused=False
+    )
+
+
+def divergence(copy: PromotedTopic | None, topic_id: str, end_offsets: Sequence[int]) -> str:
+    """Why a topic of this cluster cannot continue with the other cluster's records, or ""."""
+    if copy is None or copy.source_topic_id != topic_id:
+        return "the other cluster's topic is not a copy of this one"
+    if len(end_offsets) > len(copy.end_offsets):
+        return "it has partitions that were never copied"
+    extra = [
+        f"{copied} to {end - 1} of partition {index}"
+        for index, (end, copied) in enumerate(zip(end_offsets, copy.end_offsets, strict=False))
+        if end > copied
+    ]
+    if copy.stop_reason:
+        return f"its copy had stopped before the failover ({copy.stop_reason})"
+    return f"only this cluster has the offsets {listed(extra)}" if extra else ""
+
+
+class Reversal:
+    """One attempt, which continues an interrupted one. Raises Refused or ProtocolError."""
+
+    def __init__(
+        self, context: MirrorContext, tails: Tails, source: Source, link: MirrorLink
+    ) -> None:
+        self._context = context
+        self._tails = tails
+        self._source = source
+        self._link = link
+        self._copies: dict[str, PromotedTopic] = {}
+        self._originals: dict[str, TopicDescription] = {}
+        """The topics to follow, as the other cluster has them."""
+
+    async def run(self, *, sets_aside: bool, is_trial: bool) -> ReverseReport:
+        await self._read_other()
+        adopted = self._adopted()
+        waiting = adopted | self._topics(MirrorState.STOPPED)
+        diverged = await self._diverged(waiting, is_final=False)
+        if is_trial or (diverged and not sets_aside):
+            return self._report(waiting, diverged, sets_aside)
+        leader_epochs = [p.leader_epoch for t in self._originals.values() for p in t.partitions]
+        await store(
+            self._context,
+            adopted.values(),
+            link=self._link,
+            leader_epoch_min=max(leader_epochs, default=0) + 1,
+        )
+        for _ in range(2):
+            stopped = self._topics(MirrorState.STOPPED)
+            diverged = await self._diverged(stopped, is_final=True)
+            if diverged and not sets_aside:
+                return self._report(stopped, diverged, sets_aside)
+            await self._set_aside(diverged, stopped)
+            await self._continue({n: one for n, one in stopped.items() if n not in diverged})
+        return self._report((), {}, sets_aside)
+
+    async def _read_other(self) -> None:
+        context, link = self._context, self._link
+        found = await self._source.topics()
+        link = replace(link, source_cluster_id=found.cluster_id)
+        if found.cluster_id == context.cluster_id:
+            raise Refused("--from names this cluster; it must name the promoted one")
+        try:
+            other = await self._source.call(read_promotion, link.name)
+        except SourceError as error:
+            if error.code is ErrorCode.UNSUPPORTED_VERSION:
+                raise Refused("only a link between two Ottla clusters can be reversed") from error
+            if error.code is not ErrorCode.RESOURCE_NOT_FOUND:
+                raise
+            if link.revision and not link.generation:
+                raise _wrong_side(link) from error
+            raise Refused(f"the other cluster has no mirror '{link.name}' to reverse") from error
+        self._link = link = reversed_link(link, other, context.cluster_id)
+        if not link.revision:
+            check_link(context.state, link)
+        self._copies = {one.name: one for one in other.topics}
+        self._originals = {
+            name: topic
+            for name, topic in found.found.items()
+            if name in self._copies or is_selected(context, link, topic)
+        }
+
+    def _topics(self, *states: MirrorState) -> dict[str, MirroredTopic]:
+        topics = in_state(chosen(self._context.state, self._link.name), *states)
+        return {name: one for name, one in topics.items() if name in self._originals}
+
+    def _adopted(self) -> dict[str, MirroredTopic]:
+        """The first state to store for each topic that both clusters have."""
+        state, link, adopted = self._context.state, self._link, {}
+        earlier = state.mirror_links.get(link.name)
+        is_repeated = earlier is not None and earlier.generation == link.generation
+        for name in sorted(self._originals.keys() & state.topic_ids.keys()):
+            topic_id = state.topic_ids[name]
+            stored = state.mirrored_topics.get(topic_id)
+            if stored is not None and stored.link == link.name and is_repeated:
+                continue
+            if stored is not None and state.is_mirrored(topic_id):
+                raise Refused(
+                    f"topic '{name}' follows the mirror '{stored.link}'; promote it first"
+                )
+            adopted[name] = MirroredTopic(
+                topic_id,
+                link.name,
+                self._originals[name].topic_id,
+                MirrorState.STOPPED,
+                UNFINISHED,
+                revision=0 if stored is None else stored.revision,
+            )
+        return adopted
+
+    async def _diverged(
+        self, topics: Mapping[str, MirroredTopic], *, is_final: bool
+    ) -> dict[str, DivergedTopic]:
+        fault_of = uncommitted if is_final else lambda tail: ""
+        tails, faults = await self._tails.wait(self._link.name, topics, fault_of, LEADERS_MS_MAX)
+        refuse(sentences(faults))
+        ends: dict[str, list[int]] = {name: [] for name in topics}
+        for _, tail in sorted(tails.items()):
+            ends[tail.topic].append(tail.end_offset)
+        diverged, taken = {}, {*self._context.state.topic_ids, *self._originals}
+        for name, one in topics.items():
+            reason = one.reason
+            if reason == UNFINISHED:
+                reason = divergence(self._copies.get(name), one.topic_id.hex(), ends[name])
+            if reason:
+                names = (f"{ASIDE_PREFIX}{n}.{name}"[:_NAME_LENGTH_MAX] for n in itertools.count(1))
+                aside_name = next(free for free in names if free not in taken)
+                taken.add(aside_name)
+                diverged[name] = DivergedTopic(name=name, aside_name=aside_name, reason=reason)
+        return diverged
+
+    async def _set_aside(
+        self, diverged: Mapping[str, DivergedTopic], stopped: Mapping[str, MirroredTopic]
+    ) -> None:
+        if not diverged:
+            return
+        context, link = self._context, self._link
+        planned = await new_mirrors(context, link, self._source, [*diverged])
+        # No coordinator knows the new name, so an open transaction would block readers for ever.
+        aborting = [stopped[name] for name in diverged]
+        _, faults = await self._tails.wait(
+            link.name, diverged, unaborted, LEADERS_MS_MAX, aborting=aborting
+        )
+        refuse(sentences(faults))
+        replacements = [
+            replace(
+                one,
+                replaces=stopped[one.name].topic_id,
+                aside_name=diverged[one.name].aside_name,
+                notes={_ASIDE: json.dumps(as_json(diverged[one.name]))},
+            )
+            for one in planned
+        ]
+        errors = await context.admin.create_topics(link.name, replacements)
+        refuse(f"topic '{name}' cannot be set aside: {sentence(e)}" for name, e in errors.items())
+
+    async def _continue(self, topics: Mapping[str, MirroredTopic]) -> None:
+        context = self._context
+
+        def uncompared(tail: Tail) -> str:
+            stored = context.state.mirrored_topics.get(topics[tail.topic].topic_id)
+            if tail.is_verified or stored is None or stored.state is MirrorState.STOPPED:
+                return ""
+            return (
+                tail.problem or "the logs are still compared; 'ottla mirror status' shows the end"
+            )
+
+        resumed = (replace(one, state=MirrorState.MIRRORING, reason="") for one in topics.values())
+        await store(context, resumed)
+        _, faults = await self._tails.wait(self._link.name, topics, uncompared, 2 * LEADERS_MS_MAX)
+        refuse(sentences(faults))
+
+    def _report(
+        self, waiting: Collection[str], diverged: Mapping[str, DivergedTopic], sets_aside: bool
+    ) -> ReverseReport:
+        context, following = self._context, self._topics(MirrorState.MIRRORING)
+        continued = {*waiting, *(name for name, one in following.items() if one.is_adopted)}
+        earlier = [
+            json.loads(one.notes[_ASIDE]) for one in following.values() if _ASIDE in one.notes
+        ]
+        obstacles = [
+            f"topic '{one.name}' has diverged: {one.reason}; --set-aside keeps it as "
+            f"'{one.aside_name}', and copies it anew"
+            for one in diverged.values()
+            if not sets_aside
+        ]
+        others = context.state.topic_ids.keys() - {*self._originals, *INTERNAL_TOPICS}
+        own = [
+            name
+            for name in sorted(others - {context.audit_topic})
+            if self._link.selects_topic(name) and not name.startswith(ASIDE_PREFIX)
+        ]
+        note = f"The other cluster lacks {named('topic', own)}. Clients can still write them here."
+        return ReverseReport(
+            continued=tuple(sorted(continued - diverged.keys())),
+            diverged=(*(from_json(DivergedTopic, one) for one in earlier), *diverged.values()),
+            obstacles=tuple(obstacles),
+            notes=(note,) if own else (),
+        )
+
+
+def _wrong_side(link: MirrorLink) -> Refused:
+    first = "" if link.is_promoted else "promote it here, and then "
+    return Refused(
+        f"this cluster is the target of the mirror '{link.name}'; {first}send this command to the "
+        f"former source at {link.bootstrap[0]}, with this cluster's address in --from"
+    )

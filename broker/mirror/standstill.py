@@ -1,0 +1,97 @@
+"""Samples a source, and decides from two samples whether it stands still.
+
+A producer that pauses for longer than the time between the samples passes. Only the source's rights
+can exclude that, and late_writes.py reports it afterwards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from broker.archive.restore_plan import listed
+from broker.mirror.source import Source, SourceTopics
+from broker.mirror.source_groups import SourceGroups, read_groups
+from controller.mirror_state import MirrorLink
+from ottla.client.leaders import TopicPartition
+from ottla.client.model import IsolationLevel
+from ottla.core.mirror import SourceClient
+from ottla.core.problems import named
+from ottla.core.units import time_text
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    topics: SourceTopics
+    """All of the source. The other fields cover only the chosen ones."""
+    groups: SourceGroups
+    stable_offsets: Mapping[TopicPartition, int]
+    end_offsets: Mapping[TopicPartition, int]
+
+
+async def sample(link: MirrorLink, source: Source, names: Collection[str]) -> Sample:
+    """Raises SourceError."""
+    topics, groups = await source.topics(), SourceGroups()
+    if link.syncs_groups:
+        groups = await source.call(
+            read_groups, link.selects_group, names.__contains__, require_stable=True
+        )
+    found = [topics.found[name] for name in names if name in topics.found]
+    partitions = [(topic.name, one.index) for topic in found for one in topic.partitions]
+    stable_offsets = await source.offsets(partitions, isolation=IsolationLevel.READ_COMMITTED)
+    return Sample(topics, groups, stable_offsets, await source.offsets(partitions))
+
+
+def grown(before: Sample, after: Sample) -> list[TopicPartition]:
+    return [key for key, end in after.end_offsets.items() if end != before.end_offsets.get(key, 0)]
+
+
+def movements(before: Sample, after: Sample, clients: Sequence[SourceClient] = ()) -> Iterator[str]:
+    """Why the source does not stand still. `clients` only adds names."""
+    if written := {name for name, _ in grown(before, after)}:
+        yield (
+            f"the source still receives records in {named('topic', sorted(written))}; stop "
+            f"{_producers(clients, written)}"
+        )
+    unstable = {key[0] for key, end in after.end_offsets.items() if after.stable_offsets[key] < end}
+    if unstable := unstable - written:
+        yield (
+            f"a transaction is open at the source in {named('topic', sorted(unstable))}; let "
+            f"{_producers(clients, unstable)} commit or abort it, or wait until it times out"
+        )
+    if faults := after.groups.faults or before.groups.faults:
+        yield f"the offsets of groups are not final: {faults[0]}"
+        return
+    groups = {one.name: one for one in clients if one.kind == "group"}
+    for group_id, commits in sorted(after.groups.offsets.items()):
+        if commits != before.groups.offsets.get(group_id):
+            yield (
+                f"group '{group_id}' still commits offsets at the source; stop "
+                f"{consumers(groups.get(group_id))}"
+            )
+
+
+def has_read_all(group: SourceClient, found: Sample) -> bool:
+    """If not, its members may have processed records that they have yet to commit."""
+    commits = found.groups.offsets.get(group.name, {})
+    topics = {*group.topics} or {name for name, _ in commits}
+    return all(
+        commits.get(key, (0, ""))[0] >= end
+        for key, end in found.end_offsets.items()
+        if key[0] in topics
+    )
+
+
+def consumers(group: SourceClient | None) -> str:
+    return "its consumers" + (f" ({listed([*group.members])})" if group and group.members else "")
+
+
+def _producers(clients: Sequence[SourceClient], topics: set[str]) -> str:
+    names = [
+        f"producer '{one.name}' (last write {time_text((one.idle_ms or 0) / 1000)} ago)"
+        if one.name
+        else "a producer that the source does not name"
+        for one in sorted(clients, key=lambda one: one.idle_ms or 0)
+        if one.kind == "producer" and not topics.isdisjoint(one.topics)
+    ]
+    return listed(names) or "the producers"

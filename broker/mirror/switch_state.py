@@ -1,0 +1,94 @@
+"""What the controller stores about a switch, so that any broker can continue it.
+
+state        note of the topic     meaning                        a new runner
+promoting    none                  a promotion's last check       lets it mirror again
+promoting    without end offsets   a failover has stopped it      stores the ends
+promoting    with end offsets      ABORT markers may follow them  aborts, and opens it
+promoted     with end offsets      it accepts writes              watches the source
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
+from controller.state import ClusterState
+from ottla.core.backup import as_json, from_json
+from ottla.core.config_spec import shown
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror_switch import PromotedTopic
+from storage.time_slicing import paced
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+NOTE: Final = "promotion"
+CATCH_UP_MS: Final = 10_000
+
+
+class Refused(Exception):
+    """Its arguments are the obstacles, as sentences for the operator."""
+
+
+def refuse(obstacles: Iterable[str]) -> None:
+    """Raise Refused if there are any."""
+    if found := [*obstacles]:
+        raise Refused(*found)
+
+
+def chosen(
+    state: ClusterState, link_name: str, names: Collection[str] = ()
+) -> dict[str, MirroredTopic]:
+    """These topics of a link, or all, sorted by name. INVALID_REQUEST."""
+    topics = {state.topics[one.topic_id].name: one for one in state.topics_of_link(link_name)}
+    for name in names:
+        if name not in topics:
+            raise ProtocolError(
+                ErrorCode.INVALID_REQUEST,
+                f"the mirror '{link_name}' has no topic '{shown(name)}': 'ottla mirror status "
+                f"{link_name}' shows its topics",
+            )
+    return {name: topics[name] for name in sorted(names or topics)}
+
+
+def in_state(topics: Mapping[str, MirroredTopic], *states: MirrorState) -> dict[str, MirroredTopic]:
+    return {name: one for name, one in topics.items() if one.state in states}
+
+
+def noted(topic: MirroredTopic, state: MirrorState, note: PromotedTopic) -> MirroredTopic:
+    text = json.dumps(note, default=as_json, separators=(",", ":"))
+    return replace(topic, state=state, reason="", notes={**topic.notes, NOTE: text})
+
+
+def note_of(topic: MirroredTopic) -> PromotedTopic:
+    return from_json(PromotedTopic, json.loads(topic.notes[NOTE]))
+
+
+def promoted(topics: Mapping[str, MirroredTopic]) -> tuple[PromotedTopic, ...]:
+    opened = in_state(topics, MirrorState.PROMOTED).values()
+    return tuple(note_of(one) for one in paced(opened) if NOTE in one.notes)
+
+
+async def store(
+    context: MirrorContext,
+    topics: Iterable[MirroredTopic],
+    *,
+    link: MirrorLink | None = None,
+    leader_epoch_min: int = 0,
+) -> None:
+    """Compare and set. Afterwards this broker's metadata has the change, however slow it is.
+
+    After a concurrent change the error is retriable, so that the client repeats its call.
+    """
+    if not (changed := [*paced(topics)]) and link is None:
+        return
+    try:
+        await context.admin.change_topics(changed, leader_epoch_min, link=link)
+    except ProtocolError as error:
+        if error.code is ErrorCode.INVALID_UPDATE_VERSION:
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, error.message) from error
+        raise
+    await context.controller.catch_up.wait(CATCH_UP_MS)

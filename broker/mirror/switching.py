@@ -1,0 +1,198 @@
+"""Serves the actions promote, failover and reverse, and ends the switches that were interrupted.
+
+The runner performs promotions and failovers, one at a time for each link. A refusal is a result
+with obstacles. An error with a retriable code makes the client repeat its call.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from broker.mirror.calls import AdminCall
+from broker.mirror.definition import described
+from broker.mirror.failover import LEADERS_MS_MAX, Failover
+from broker.mirror.promotion import Promotion, undo
+from broker.mirror.reversal import Reversal, requested_link
+from broker.mirror.rights import denied_to_all
+from broker.mirror.source import Source, SourceError
+from broker.mirror.switch_state import CATCH_UP_MS, Refused, chosen, promoted, refuse
+from broker.mirror.tails import Tails, sentences, unwritable
+from controller.mirror_state import MirrorState
+from ottla.core.backup import from_json
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import Action, Selection
+from ottla.core.mirror_switch import (
+    LinkPromotion,
+    ReverseReport,
+    ReverseRequest,
+    SwitchReport,
+    SwitchRequest,
+)
+from ottla.core.problems import named
+from storage.time_slicing import Work, run_coroutine
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+    from broker.mirror.copier import Copier
+    from broker.mirror.runner import Runners
+
+logger = logging.getLogger(__name__)
+
+CALL_MS_MAX: Final = 100_000
+PROMOTION_SECONDS_MAX: Final = 45.0
+"""A failover may wait for this long behind a promotion whose source hangs."""
+RESUME_INTERVAL_MS: Final = 1_000
+OBSTACLES_MAX: Final = 20
+_SWITCH: Final = "switching.switch"
+
+
+class Switching:
+    def __init__(self, context: MirrorContext, copier: Copier, runners: Runners) -> None:
+        self._context = context
+        self._runners = runners
+        self._tails = Tails(context, copier)
+        self._locks: dict[str, asyncio.Lock] = {}
+        """For each link that this broker runs."""
+        context.actions[Action.PROMOTE] = partial(self._forward, Action.PROMOTE)
+        context.actions[Action.FAILOVER] = partial(self._forward, Action.FAILOVER)
+        context.actions[Action.REVERSE] = self._reverse
+        context.actions[Action.PROMOTION] = self._describe
+        context.serve(_SWITCH, self._serve)
+
+    async def run(self, name: str) -> None:
+        """Runs on the runner until cancelled."""
+        context = self._context
+        lock = self._locks[name] = asyncio.Lock()
+        try:
+            while True:
+                topics = context.state.topics_of_link(name)
+                if any(one.state is MirrorState.PROMOTING for one in topics):
+                    with contextlib.suppress(ProtocolError):  # the next round repeats it
+                        async with lock:
+                            await undo(context, name)
+                            failover = Failover(context, self._tails, SwitchRequest(name=name))
+                            await run_coroutine(failover.finish(0))
+                await asyncio.sleep(RESUME_INTERVAL_MS / 1000)
+        finally:
+            del self._locks[name]
+
+    async def _forward(self, action: Action, call: AdminCall) -> Any:
+        arguments = action, call.arguments(SwitchRequest), call.is_trial
+        return await self._context.call_runner(_SWITCH, arguments, CALL_MS_MAX)
+
+    async def _serve(self, arguments: Any) -> SwitchReport:
+        action, request, is_trial = (
+            arguments[0],
+            from_json(SwitchRequest, arguments[1]),
+            arguments[2],
+        )
+        await self._context.controller.catch_up.wait(CATCH_UP_MS)
+        name = self._context.link(request.name).name
+        if name not in self._locks:
+            raise ProtocolError(ErrorCode.NOT_CONTROLLER, f"the mirror '{name}' is starting")
+        async with self._locks[name]:
+            return await run_coroutine(self._switch(action, request, is_trial))
+
+    async def _switch(self, action: str, request: SwitchRequest, is_trial: bool) -> SwitchReport:
+        context, name = self._context, request.name
+        await undo(context, name)
+        if self._is_done(request):
+            report = SwitchReport(notes=("The switch was made before. Nothing has changed.",))
+        else:
+            with contextlib.closing(Source(context.link(name))) as source:
+                if action == Action.PROMOTE:
+                    report = await self._promote(request, source, is_trial)
+                else:
+                    failover = Failover(context, self._tails, request)
+                    report = await failover.run(source, is_trial=is_trial)
+            if not is_trial:
+                logger.info("mirror %s, %s: %s", name, action, (*report.obstacles, "done")[0])
+        opened = promoted(chosen(context.state, name, request.topics))
+        obstacles = [*report.obstacles]
+        if not obstacles and not is_trial:
+            if not self._is_done(request):
+                raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the link has just added a topic")
+            names = [one.name for one in opened]
+            _, faults = await self._tails.wait(name, names, unwritable, LEADERS_MS_MAX)
+            obstacles = [*sentences(faults), *self._denials(names)]
+        topics = sorted({*opened, *report.topics}, key=lambda one: one.name)
+        return replace(report, topics=tuple(topics), obstacles=_bounded(obstacles))
+
+    def _is_done(self, request: SwitchRequest) -> bool:
+        topics = chosen(self._context.state, request.name, request.topics).values()
+        is_open = all(one.state is MirrorState.PROMOTED for one in topics)
+        return is_open and (bool(request.topics) or self._context.link(request.name).is_promoted)
+
+    async def _promote(
+        self, request: SwitchRequest, source: Source, is_trial: bool
+    ) -> SwitchReport:
+        context, name = self._context, request.name
+        promotion = Promotion(context, self._tails, self._runners.of(name), source, request)
+        remedy = f"If the source is lost, run 'ottla mirror failover {name}'"
+        try:
+            refuse(self._denials(chosen(context.state, name, request.topics)))
+            async with asyncio.timeout(PROMOTION_SECONDS_MAX):
+                return await promotion.run(is_trial=is_trial)
+        except Refused as refused:
+            obstacles = refused.args
+        except SourceError as error:
+            obstacles = (f"{error.message}. {remedy}",)
+        except TimeoutError:
+            obstacles = (f"the checks did not end in time; try again. {remedy}",)
+        await undo(context, name)  # it fails if the last command was applied after all
+        return SwitchReport(obstacles=obstacles)
+
+    def _denials(self, names: Collection[str]) -> Iterator[str]:
+        """The entry that stopped the producers of a former source outlives the reversal."""
+        context = self._context
+        if context.has_authorizer and (denied := denied_to_all(context.state.acls, sorted(names))):
+            yield (
+                f"this cluster denies Write on {named('topic', denied)} to all users; remove that "
+                "entry, which 'ottla acl list' shows"
+            )
+
+    async def _reverse(self, call: AdminCall) -> ReverseReport:
+        context, request = self._context, call.arguments(ReverseRequest)
+        try:
+            link = requested_link(context.state, request)
+            with contextlib.closing(Source(link)) as source:
+                reversal = Reversal(context, self._tails, source, link)
+                async with asyncio.timeout(CALL_MS_MAX / 1000):
+                    report = await run_coroutine(
+                        reversal.run(sets_aside=request.sets_aside, is_trial=call.is_trial)
+                    )
+        except Refused as refused:
+            report = ReverseReport(obstacles=refused.args)
+        except SourceError as error:
+            report = ReverseReport(obstacles=(error.message,))
+        except TimeoutError:
+            report = ReverseReport(obstacles=("the reversal has not ended; repeat the command",))
+        names = [*report.continued, *(one.name for one in report.diverged)]
+        notes = (
+            *report.notes,
+            *(f"Before you switch back: {one}." for one in self._denials(names)),
+        )
+        return replace(report, obstacles=_bounded(report.obstacles), notes=notes)
+
+    async def _describe(self, call: AdminCall) -> LinkPromotion:
+        link = self._context.link(call.arguments(Selection).name)
+        topics = chosen(self._context.state, link.name)
+        visible = {name: one for name, one in topics.items() if call.may_see(name)}
+        return LinkPromotion(
+            link=described(link),
+            generation=link.generation,
+            is_complete=self._is_done(SwitchRequest(name=link.name)),
+            topics=await Work(partial(promoted, visible)),
+            has_hidden_topics=len(visible) < len(topics),
+        )
+
+
+def _bounded(obstacles: Sequence[str]) -> tuple[str, ...]:
+    more = len(obstacles) - OBSTACLES_MAX
+    return (*obstacles[:OBSTACLES_MAX], *([f"{more} more are not shown"] if more > 0 else []))

@@ -1,0 +1,194 @@
+"""Asks the leaders of this cluster how their logs end, and lets them abort open transactions.
+
+A broker first applies the caller's metadata. If a topic is neither copied nor writable in that
+metadata, a committed end is therefore final, whichever replica leads later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import heapq
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from broker.replication.copied_batches import abort_open_transactions
+from controller.mirror_state import MirroredTopic
+from ottla.client.leaders import TopicPartition
+from ottla.core.backup import from_json
+from ottla.core.errors import ProtocolError
+from ottla.core.mirror_switch import OpenTransaction
+from ottla.core.problems import named
+from storage.producers import DERIVED_ID_MIN, MIRRORED_ID_MIN
+from storage.time_slicing import for_each
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+    from broker.mirror.copier import Copier
+    from broker.mirror.partition_copy import CopyReport
+    from broker.replication.partition import Partition
+
+PRODUCERS_MAX: Final = 20
+"""How many transactions of each kind are named for a partition, and for a topic."""
+CALL_MS_MAX: Final = 5_000
+POLL_MS: Final = 100
+_CLOCK_SLACK_MS: Final = 1_000
+_READ: Final = "tails.read"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tail:
+    topic: str
+    index: int
+    end_offset: int
+    is_committed: bool = True
+    has_enough_replicas: bool = True
+    open_count: int = 0
+    open: tuple[OpenTransaction, ...] = ()
+    ended: tuple[tuple[int, ...], ...] = ()
+    """(wall time of its last batch here, id) of the latest producers that have a marker."""
+    is_verified: bool = False
+    """This field and the following ones are from the `CopyReport`."""
+    source_end_offset: int | None = None
+    complete_timestamp_ms: int = 0
+    problem: str = ""
+
+
+Faults: TypeAlias = dict[TopicPartition, str]
+"""What each partition waits for."""
+
+
+class Tails:
+    def __init__(self, context: MirrorContext, copier: Copier) -> None:
+        self._context = context
+        self._copier = copier
+        context.serve(_READ, self._serve)
+
+    async def wait(
+        self,
+        link_name: str,
+        topics: Collection[str],
+        fault_of: Callable[[Tail], str],
+        wait_ms: int,
+        *,
+        aborting: Iterable[MirroredTopic] = (),
+    ) -> tuple[dict[TopicPartition, Tail], Faults]:
+        """Ask until no partition has a fault, or for `wait_ms`. Return the last responses.
+
+        Leaders abort the open transactions of `aborting`, unless its revision has changed.
+        """
+        context = self._context
+        deadline_ms = context.clock.now_ms() + wait_ms
+        revisions = {one.topic_id.hex(): one.revision for one in aborting}
+        while True:
+            tails = await self._read((context.metadata.offset, link_name, [*topics], revisions))
+            faults: Faults = {}
+            for name in topics:
+                topic = context.state.topic_named(name)
+                for index in range(1 if topic is None else len(topic.partitions)):
+                    tail = tails.get((name, index))
+                    if (
+                        fault := fault_of(tail)
+                        if tail
+                        else "no leader responds; run 'ottla doctor'"
+                    ):
+                        faults[name, index] = fault
+            if not faults or context.clock.now_ms() >= deadline_ms:
+                return tails, faults
+            await asyncio.sleep(POLL_MS / 1000)
+
+    async def _read(self, arguments: object) -> dict[TopicPartition, Tail]:
+        context = self._context
+        tails: dict[TopicPartition, Tail] = {}
+
+        async def ask(broker_id: int) -> None:
+            def note(parsed: Any) -> None:
+                tail = from_json(Tail, parsed)
+                topic_id = context.state.topic_ids.get(tail.topic, b"")
+                partition = context.state.partition(topic_id, tail.index)
+                if partition is not None and partition.leader_id == broker_id:
+                    tails[tail.topic, tail.index] = tail
+
+            with contextlib.suppress(ProtocolError):  # its partitions are missing in the result
+                await for_each(await context.call(broker_id, _READ, arguments, CALL_MS_MAX), note)
+
+        await asyncio.gather(*(ask(i) for i, b in context.state.brokers.items() if not b.fenced))
+        return tails
+
+    async def _serve(self, arguments: Any) -> list[Tail]:
+        context = self._context
+        metadata_offset, link_name, topics, revisions = arguments
+        await context.metadata.wait_offset(metadata_offset, CALL_MS_MAX)
+        copies = {(one.topic_id, one.index): one for one in self._copier.reports(link_name)}
+        names, tails = set(topics), []
+
+        def read(partition: Partition) -> None:
+            with contextlib.suppress(ProtocolError):
+                partition.check_leader(-1)
+                stored = context.state.mirrored_topics.get(partition.topic_id)
+                if stored is not None and stored.revision == revisions.get(stored.topic_id.hex()):
+                    abort_open_transactions(partition)
+                copy = copies.get((partition.topic_id, partition.index))
+                tails.append(_tail(partition, copy, stored.since_timestamp_ms if stored else 0))
+
+        await for_each((one for one in context.replicas.partitions if one.topic in names), read)
+        return tails
+
+
+def uncommitted(tail: Tail) -> str:
+    return "" if tail.is_committed else "the last records are not replicated; run 'ottla doctor'"
+
+
+def unwritable(tail: Tail) -> str:
+    if tail.has_enough_replicas:
+        return ""
+    return "fewer replicas are in sync than min.insync.replicas; run 'ottla doctor'"
+
+
+def sentences(faults: Mapping[TopicPartition, str]) -> list[str]:
+    """One for all partitions that have the same fault."""
+    partitions: dict[str, list[str]] = defaultdict(list)
+    for (name, index), fault in sorted(faults.items()):
+        partitions[fault].append(f"{name}-{index}")
+    return [f"in {named('partition', names)}, {fault}" for fault, names in partitions.items()]
+
+
+def _tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms: int) -> Tail:
+    producers, index = partition.usable_log.producers, partition.index
+    opened = [
+        OpenTransaction(producer_id=_source_id(producer_id), partition=index, first_offset=offset)
+        for producer_id, producer in producers.open_producers().items()
+        if (offset := producer.transaction_first_offset) is not None
+    ]
+    ended = ((p.seen_ms, _source_id(i)) for i, p in producers.items() if p.coordinator_epoch >= 0)
+    tail = Tail(
+        topic=partition.topic,
+        index=index,
+        end_offset=partition.log_end_offset,
+        is_committed=partition.high_watermark == partition.log_end_offset,
+        has_enough_replicas=partition.machine.enough_replicas,
+        open_count=len(opened),
+        open=tuple(opened[:PRODUCERS_MAX]),
+        ended=tuple(heapq.nlargest(PRODUCERS_MAX, ended)),
+    )
+    if copy is None:
+        return tail
+    complete_ms = copy.complete_timestamp_ms
+    if complete_ms <= since_timestamp_ms + _CLOCK_SLACK_MS:  # the first copy may not have ended
+        newest_ms = max(one.max_timestamp for one in partition.usable_log.segments[-2:])
+        complete_ms = max(min(complete_ms, newest_ms), 0)
+    return replace(
+        tail,
+        is_verified=copy.is_verified,
+        source_end_offset=copy.source_end,
+        complete_timestamp_ms=complete_ms,
+        problem=copy.problem,
+    )
+
+
+def _source_id(producer_id: int) -> int:
+    """Reverses `batches.renumber`."""
+    is_renumbered = MIRRORED_ID_MIN <= producer_id < DERIVED_ID_MIN
+    return producer_id - MIRRORED_ID_MIN if is_renumbered else producer_id

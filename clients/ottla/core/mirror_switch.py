@@ -1,0 +1,112 @@
+"""The arguments and results of promoting, failing over and reversing a mirror link."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from ottla.core.errors import OttlaError
+from ottla.core.mirror import Link, SourceSecurity
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SwitchRequest:
+    name: str = ""
+    """Of the link."""
+    topics: tuple[str, ...] = ()
+    """Names. Empty: the whole link."""
+    allows_members: bool = False
+    """Whether a group with unread records may still have members at the source."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OpenTransaction:
+    producer_id: int
+    """As at the source."""
+    partition: int
+    first_offset: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PromotedTopic:
+    """Where a copy ended when it was opened for writes. The controller stores it as JSON."""
+
+    name: str
+    source_topic_id: str = ""
+    """Hexadecimal."""
+    is_failover: bool = False
+    end_offsets: tuple[int, ...] = ()
+    """By partition, before any ABORT marker of a failover. Empty until the leaders report them."""
+    source_end_offsets: tuple[int | None, ...] = ()
+    """The last that were seen. A broker forgets them when it restarts."""
+    complete_timestamp_ms: int | None = None
+    """After a failover, records that the source received after this time may be missing."""
+    stop_reason: str = ""
+    aborted_count: int = 0
+    aborted: tuple[OpenTransaction, ...] = ()
+    """The first of them. The source may have committed them, and so may other partitions here."""
+    doubtful_producer_ids: tuple[int, ...] = ()
+    """The latest producers that ended a transaction here while a partition may have been behind."""
+
+    @property
+    def missing_records(self) -> int:
+        """How many offsets are known to be missing. After a failover, more may be."""
+        pairs = zip(self.end_offsets, self.source_end_offsets, strict=True)
+        return sum(max((source_end or 0) - end, 0) for end, source_end in pairs)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SwitchReport:
+    topics: tuple[PromotedTopic, ...] = ()
+    """The chosen topics that are promoted, or that a dry run would promote."""
+    obstacles: tuple[str, ...] = ()
+    """Why the switch is refused or not complete, each with its remedy."""
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LinkPromotion:
+    """What a cluster reports to the other side of a link."""
+
+    link: Link
+    generation: int = 0
+    """Of two links between the same clusters, the one with the higher number is current."""
+    is_complete: bool = False
+    """Whether the link and all its topics are promoted."""
+    topics: tuple[PromotedTopic, ...] = ()
+    has_hidden_topics: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReverseRequest:
+    """For the former source. None means the value of its earlier link with this name."""
+
+    name: str = ""
+    bootstrap: str | None = None
+    """Of the promoted cluster."""
+    security: SourceSecurity | None = None
+    sets_aside: bool = False
+    """The consent to rename diverged topics, and to copy them anew."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DivergedTopic:
+    name: str
+    aside_name: str
+    reason: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReverseReport:
+    continued: tuple[str, ...] = ()
+    """The topics that need no new copy."""
+    diverged: tuple[DivergedTopic, ...] = ()
+    obstacles: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+class SwitchError(OttlaError):
+    """A promotion, a failover or a reversal is refused or not complete."""
+
+    def __init__(self, report: SwitchReport | ReverseReport) -> None:
+        super().__init__("\n".join(report.obstacles))
+        self.report = report
