@@ -50,7 +50,11 @@ LINKS_MAX: Final = 32
 RECORD_BYTES_MAX: Final = 512 << 10
 """Of a link or a mirrored topic, with its notes."""
 COMMAND_BYTES_MAX: Final = 8 << 20
-_KEEP_ALL: Final = {"retention.ms": "-1", "retention.bytes": "-1"}
+_KEEP_ALL: Final = {
+    **dict.fromkeys(("retention.ms", "retention.bytes"), "-1"),
+    # The cleanup.policy stays, because only a compacted log may have gaps.
+    **dict.fromkeys(("min.compaction.lag.ms", "max.compaction.lag.ms"), str(2**63 - 1)),
+}
 
 
 def check_level(state: ClusterState) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,7 +15,7 @@ from ottla.core.backup import from_json
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import Action, LinkStatus, Selection, TopicStatus
-from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.problems import Problem, named
 from storage.time_slicing import paced, run_coroutine
 
 if TYPE_CHECKING:
@@ -32,14 +32,14 @@ _OF_LEADER: Final = "status.leader"
 
 
 class Monitor:
-    """`late_writes` returns, for a link, how far each promoted topic has grown at the source."""
+    """`late_writes` yields the problems of a link's source after a switch."""
 
     def __init__(
         self,
         context: MirrorContext,
         copier: Copier,
         runners: Runners,
-        late_writes: Callable[[str], Mapping[str, int]],
+        late_writes: Callable[[str], Iterator[Problem]],
     ) -> None:
         self._context = context
         self._copier = copier
@@ -55,7 +55,7 @@ class Monitor:
     def problems(self) -> Iterator[Problem]:
         for name, problems in self._problems.items():
             yield from problems
-            yield from self._source_writes(name)
+            yield from self._late_writes(name)
 
     async def run(self, name: str) -> None:
         """Runs until cancelled."""
@@ -95,7 +95,7 @@ class Monitor:
     async def _with_clients(self, name: str) -> LinkStatus:
         clients = await self._runners.of(name).clients()
         found = await self._collect(name)
-        problems = (*map(str, self._source_writes(name)), *found.problems)
+        problems = (*map(str, self._late_writes(name)), *found.problems)
         return replace(found, clients=clients, problems=problems)
 
     async def _collect(self, name: str) -> LinkStatus:
@@ -144,15 +144,6 @@ class Monitor:
             if (copy := self._context.state.mirrored_topics.get(report.topic_id)) is not None:
                 parts[report.topic].append(status.of_partition(report, copy.since_timestamp_ms))
         return [status.summed(some) for some in paced(parts.values())]
-
-    def _source_writes(self, name: str) -> Iterator[Problem]:
-        if late := self._late_writes(name):
-            yield Problem(
-                ProblemKind.MIRROR_SOURCE_WRITTEN,
-                f"the mirror '{name}' has promoted {named('topic', sorted(late))}, but the source "
-                f"has records that this cluster lacks (up to {sum(late.values()):,})",
-                "stop its producers and save those records; then reverse or delete the link",
-            )
 
 
 def no_such_topic(link: str, topic: str) -> ProtocolError:

@@ -222,6 +222,18 @@ def _is_selected(link: MirrorLink, acl: Acl, target: Target) -> bool:
     return any(head.startswith(prefix) or prefix.startswith(head) for head in heads)
 
 
+def denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str]:
+    """Those of the sorted `topics` to which nobody may write, as during a switch."""
+    denials = [
+        one
+        for one in acls
+        if one.permission is AclPermission.DENY
+        and one.resource is ResourceType.TOPIC
+        and _stops_all_writes(one)
+    ]
+    return sorted({name for one in denials for name in _covered(one, topics)})
+
+
 def _stops_all_writes(denial: Acl) -> bool:
     return (denial.principal, denial.host, denial.operation) == (
         EVERYONE,

@@ -10,10 +10,12 @@ from typing import Final
 
 from broker.mirror.context import MirrorContext
 from broker.mirror.copier import Copier
+from broker.mirror.late_writes import LateWrites
 from broker.mirror.links import Links
 from broker.mirror.monitor import Monitor
 from broker.mirror.reservations import Reservations
 from broker.mirror.runner import Runners
+from broker.mirror.switching import Switching
 from broker.mirror.verify import Verifier
 from ottla.core.problems import Problem
 
@@ -36,8 +38,9 @@ class MirrorService:
         """Each runs once for each link, with its name, while this broker is the runner."""
         self._problems: list[Callable[[], Iterable[Problem]]] = []
         self.runners = Runners(context)
-        self._link_tasks.append(self.runners.run)
-        self.monitor = Monitor(context, self.copier, self.runners, lambda name: {})
+        switching, late_writes = Switching(context, self.copier, self.runners), LateWrites(context)
+        self._link_tasks += [self.runners.run, switching.run, late_writes.watch]
+        self.monitor = Monitor(context, self.copier, self.runners, late_writes.problems)
         self._link_tasks.append(self.monitor.run)
         self._problems.append(self.monitor.problems)
         Verifier(context)

@@ -6,11 +6,11 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from ottla.cli import common, mirror_source, mirror_view, units
+from ottla.cli import common, mirror_source, mirror_switch, mirror_view, units
 from ottla.cli.backup_view import counted
 from ottla.cli.common import BootstrapOption, JsonOption
 from ottla.cli.output import fail, print_json, say, suggest, visible
@@ -24,7 +24,6 @@ from ottla.core.units import parse_rate
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.client.cluster_settings import ClusterSettings
 
 POLL_SECONDS: Final = 1.0
 PATIENCE_SECONDS: Final = 30.0
@@ -100,7 +99,7 @@ def create(
     if _topic_patterns(topics) == () or _listed(groups) == ():
         raise typer.BadParameter("a pattern is empty; leave its option out to copy everything")
     target = find_target(bootstrap)
-    options = _given(
+    options = mirror_source.given(
         bootstrap=address,
         cluster=from_cluster,
         user=from_user,
@@ -177,7 +176,9 @@ def update(
         syncs_schemas=syncs_schemas,
     )
     if config or from_cluster:
-        options = _given(bootstrap=address, cluster=from_cluster, password_file=from_password_file)
+        options = mirror_source.given(
+            bootstrap=address, cluster=from_cluster, password_file=from_password_file
+        )
         address, security = mirror_source.source_of(options, config, target.bootstrap)
         request = replace(request, bootstrap=address or None, security=security)
     elif from_password_file:
@@ -333,6 +334,11 @@ def resume(
         suggest("Each former copy stays as TOPIC.stopped-ID until you delete it.")
 
 
+app.command()(mirror_switch.promote)
+app.command()(mirror_switch.failover)
+app.command()(mirror_switch.reverse)
+
+
 @app.command()
 def delete(
     name: Name,
@@ -346,10 +352,6 @@ def delete(
     with common.admin(bootstrap) as admin:
         link = admin.delete_mirror(name, validate_only=not executed)
     _report(link, "delete", executed, json_output)
-
-
-def _given(**options: str | bool | None) -> ClusterSettings:
-    return cast("ClusterSettings", {name: value for name, value in options.items() if value})
 
 
 def _listed(patterns: Sequence[str] | None) -> tuple[str, ...] | None:

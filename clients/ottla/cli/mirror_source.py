@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import sys
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 
 import typer
 
@@ -60,6 +60,10 @@ Tls = Annotated[
 TlsCa = Annotated[
     str | None, _option("--from-tls-ca", "FILE", "Encrypt, and trust the authorities in this file.")
 ]
+
+
+def given(**options: str | bool | None) -> ClusterSettings:
+    return cast("ClusterSettings", {name: value for name, value in options.items() if value})
 
 
 def source_of(

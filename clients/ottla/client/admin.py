@@ -101,6 +101,7 @@ if TYPE_CHECKING:
     from ottla.core.clock import ClusterTime
     from ottla.core.healing import HealingStatus
     from ottla.core.mirror import Link, LinkPlan, LinkRequest, LinkStatus
+    from ottla.core.mirror_switch import ReverseReport, ReverseRequest, SwitchReport
     from ottla.core.scrub import DamagedRange, ScrubStatus
 else:
     acls = _LazyModule("acls")
@@ -730,6 +731,36 @@ class Admin(ClientContext):
         """Continue a paused link, and retry the stopped topics among `topics`. With `copy_anew`,
         each stays as TOPIC.stopped-ID, and a new copy gets its name."""
         return mirror.change(self._cluster, "resume", name, topics, validate_only, copy_anew)
+
+    def promote_mirror(
+        self,
+        name: str,
+        topics: Sequence[str] = (),
+        *,
+        allow_members: bool = False,
+        validate_only: bool = False,
+    ) -> SwitchReport:
+        """Open copies for writes, if they equal a source that stands still. SwitchError."""
+        return mirror.switch(
+            self._cluster,
+            "promote",
+            name,
+            topics,
+            validate_only=validate_only,
+            allow_members=allow_members,
+        )
+
+    def fail_over_mirror(
+        self, name: str, topics: Sequence[str] = (), *, validate_only: bool = False
+    ) -> SwitchReport:
+        """Open copies for writes without the source, and report what they may lack. SwitchError."""
+        return mirror.switch(self._cluster, "failover", name, topics, validate_only=validate_only)
+
+    def reverse_mirror(
+        self, request: ReverseRequest, *, validate_only: bool = False
+    ) -> ReverseReport:
+        """Let this cluster, a former source, follow the promoted one. SwitchError."""
+        return mirror.reverse(self._cluster, request, validate_only)
 
     def delete_mirror(self, name: str, *, validate_only: bool = False) -> Link:
         """Delete a link. Its topics and their records stay."""

@@ -26,6 +26,13 @@ from ottla.core.mirror import (
     RecordRange,
     Selection,
 )
+from ottla.core.mirror_switch import (
+    ReverseReport,
+    ReverseRequest,
+    SwitchError,
+    SwitchReport,
+    SwitchRequest,
+)
 
 T = TypeVar("T")
 
@@ -92,6 +99,30 @@ def change(
 ) -> Link:
     selection = Selection(name=name, topics=tuple(topics), copies_anew=copies_anew)
     return ask(cluster, Action(action), selection, Link, validate_only=validate_only)
+
+
+def switch(
+    cluster: Cluster,
+    action: str,
+    name: str,
+    topics: Sequence[str],
+    *,
+    validate_only: bool,
+    allow_members: bool = False,
+) -> SwitchReport:
+    request = SwitchRequest(name=name, topics=tuple(topics), allows_members=allow_members)
+    report = ask(cluster, Action(action), request, SwitchReport, validate_only=validate_only)
+    if report.obstacles:
+        raise SwitchError(report)
+    return report
+
+
+def reverse(cluster: Cluster, request: ReverseRequest, validate_only: bool) -> ReverseReport:
+    links(cluster)  # as in `define`
+    report = ask(cluster, Action.REVERSE, request, ReverseReport, validate_only=validate_only)
+    if report.obstacles:
+        raise SwitchError(report)
+    return report
 
 
 def status(cluster: Cluster, name: str, topics: Sequence[str]) -> LinkStatus:

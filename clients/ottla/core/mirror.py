@@ -40,7 +40,11 @@ class Action(StrEnum):
     """Selection. Result: Link."""
     PROMOTE = "promote"
     FAILOVER = "failover"
+    """Both: SwitchRequest of mirror_switch.py. Result: SwitchReport."""
     REVERSE = "reverse"
+    """ReverseRequest, to the former source. Result: ReverseReport."""
+    PROMOTION = "promotion"
+    """Selection, from the other cluster's brokers. Result: LinkPromotion."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
