@@ -18,6 +18,7 @@ from broker.mirror.clients import Movements, find_clients
 from broker.mirror.groups import CopiedGroups, GroupCopier
 from broker.mirror.rights import sync_rights
 from broker.mirror.source import Source, SourceError, lacks_right, read_topics
+from broker.mirror.source_groups import read_groups
 from broker.mirror.topics import TopicPlan, TopicSync, mirroring, unreadable
 from controller.mirror_state import MirrorLink
 from ottla.client.cluster import Cluster
@@ -77,6 +78,11 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
     if not found.found:
         notes.append("The source has no topic on which the link's user has the right Describe.")
     notes += plan.notes.sentences()
+    if link.syncs_groups:
+        with contextlib.suppress(TimeoutError), contextlib.closing(Source(link)) as own:
+            async with asyncio.timeout(CLIENTS_SECONDS_MAX):  # a source may have many groups
+                groups = await own.call(read_groups, link.selects_group, lambda topic: False)
+            notes += [f"Some group offsets cannot be copied: {one}." for one in groups.faults[:1]]
     if link.syncs_rights:
         try:
             notes += (await sync_rights(context, link, source, is_trial=True)).sentences()
