@@ -64,9 +64,8 @@ class Copier:
                 group.create_task(self._tick())
                 while True:
                     self._has_changed.clear()
-                    await for_each(
-                        {*self._copies, *self._context.replicas.partitions}, self._update
-                    )
+                    partitions = dict.fromkeys([*self._copies, *self._context.replicas.partitions])
+                    await for_each(partitions, self._update)
                     self._assign(group)
                     await asyncio.sleep(_SETTLE_MS / 1000)
                     await self._has_changed.wait()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.mirror.cursor import Span
@@ -41,6 +41,8 @@ are not committed."""
 RECENT_MS: Final = 2_000
 """An append that waits longer for its commit delays only its own partition."""
 WAIT_MS_MAX: Final = 500
+BACKLOG_PARTITIONS_MAX: Final = 64
+"""Few partitions with a backlog fill a response. The others are then fetched each WAIT_MS_MAX."""
 _IDLE_MS: Final = 100
 _QUOTA_MS_MAX: Final = 30_000
 _TOPIC_ID_VERSION: Final = 13
@@ -102,6 +104,7 @@ class Fetcher:
         self._limits = limits
         self._clock = clock
         self._on_failure = on_failure
+        self._all_due_ms = 0
         self._connection: Connection | None = None  # only the source's thread uses it
 
     async def run(self) -> None:
@@ -135,7 +138,11 @@ class Fetcher:
                 self._fail(copy, error.message)
             return _IDLE_MS
         size = await self._apply(asked, found, is_throttled=quota_ms > 0)
-        left_ms = began_ms + interval_ms - self._clock.now_ms() if size < COMPARED_BYTES else 0
+        left_ms = 0
+        if size < COMPARED_BYTES:
+            left_ms, self._all_due_ms = began_ms + interval_ms - self._clock.now_ms(), began_ms
+        elif self._all_due_ms == began_ms:  # this request named all partitions
+            self._all_due_ms = self._clock.now_ms() + WAIT_MS_MAX
         return max(0, left_ms, min(quota_ms, _QUOTA_MS_MAX))
 
     async def _ask(self, now_ms: int) -> tuple[list[_Asked], bool]:
@@ -153,7 +160,12 @@ class Fetcher:
                 topic = copy.partition.topic, route.topic_id
                 asked.append(_Asked(copy, topic, copy.request(route.leader_epoch)))
 
-        await for_each(self.routes, add)
+        if now_ms < self._all_due_ms and len(self.routes) > BACKLOG_PARTITIONS_MAX:
+            behind = (copy for copy in self.routes if copy.has_backlog)
+            await for_each(islice(behind, BACKLOG_PARTITIONS_MAX), add)
+        if not asked:
+            self._all_due_ms = now_ms
+            await for_each(self.routes, add)
         return asked, is_urgent
 
     async def _apply(

@@ -105,6 +105,10 @@ class PartitionCopy:
         return self.cursor.is_verified and self._leader_epoch == self.partition.leader_epoch
 
     @property
+    def has_backlog(self) -> bool:
+        return self.cursor.source is not None and self.cursor.source.end > self._end_offset
+
+    @property
     def _span(self) -> Span:
         return Span(self.partition.start_offset, self.partition.log_end_offset)
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 
 import pytest
 
 from broker.mirror.batches import renumber
-from broker.mirror.fetcher import RESPONSE_BYTES_MAX
+from broker.mirror.fetcher import BACKLOG_PARTITIONS_MAX, RESPONSE_BYTES_MAX
 from broker.mirror.partition_copy import PARTITION_BYTES, UNCOMMITTED_BYTES_MAX
 from controller.mirror_state import MirrorState
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -321,9 +322,23 @@ async def test_one_request_serves_all_partitions_and_a_large_batch_gets_its_turn
         target.source.bytes_max = 200
         await target.wait(0.5)
         target.assert_equal(1)
-        assert 0 < target.report(2).position < 200
+        assert all(0 < target.report(index).position < 200 for index in (0, 2))
         last = target.source.requests[-1]
         assert (len(last.topics[0].partitions), last.max_bytes) == (3, RESPONSE_BYTES_MAX)
+
+
+@on_virtual_time
+async def test_a_backlog_is_fetched_without_the_idle_partitions_which_still_get_their_turn():
+    idle = [ModelLog() for _ in range(BACKLOG_PARTITIONS_MAX)]
+    async with mirroring(log_of(50, size=270_000), *idle) as target:
+        target.source.bytes_max = 1
+        await target.wait(0.4)
+        idle[0].write()
+        await target.wait(0.6)
+        target.assert_equal(1)
+        assert target.report().position < 50
+        counts = [len(one.topics[0].partitions) for one in target.source.requests]
+        assert counts.count(1) > len(counts) / 2
 
 
 @on_virtual_time
@@ -368,6 +383,8 @@ async def test_a_response_under_way_is_dropped_when_a_promotion_begins():
     async with mirroring(log_of(50)) as target:
         target.source.bytes_max = 1
         await target.wait(0.3)
+        target.set_link()  # the copier pauses after a change, so it learns of the next one late
+        await asyncio.sleep(0.001)
         position = target.report().position
         target.set_state(MirrorState.PROMOTING)
         await target.wait()
