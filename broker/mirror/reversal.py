@@ -85,7 +85,7 @@ def reversed_link(link: MirrorLink, other: LinkPromotion, cluster_id: str) -> Mi
     if other.has_hidden_topics:
         raise Refused(lacks_right("Describe", "some promoted topics"))
     if is_repeated:
-        return link
+        return replace(link, is_paused=False)
     inherited = {name: getattr(other.link, name) for name in _INHERITED}
     return replace(
         link, **inherited, generation=other.generation + 1, is_promoted=False, is_paused=False
@@ -143,6 +143,10 @@ class Reversal:
                 return self._report(stopped, diverged, sets_aside)
             await self._set_aside(diverged, stopped)
             await self._continue({n: one for n, one in stopped.items() if n not in diverged})
+        refuse(
+            f"topic '{name}' has just stopped; try again"
+            for name in self._topics(MirrorState.STOPPED)
+        )
         return self._report((), {}, sets_aside)
 
     async def _read_other(self) -> None:
@@ -249,7 +253,7 @@ class Reversal:
         context = self._context
 
         def uncompared(tail: Tail) -> str:
-            stored = context.state.mirrored_topics.get(topics[tail.topic].topic_id)
+            stored = context.state.mirrored_topics.get(adopted[tail.topic].topic_id)
             if tail.is_verified or stored is None or stored.state is MirrorState.STOPPED:
                 return ""
             return (
@@ -258,7 +262,10 @@ class Reversal:
 
         resumed = (replace(one, state=MirrorState.MIRRORING, reason="") for one in topics.values())
         await store(context, resumed)
-        _, faults = await self._tails.wait(self._link.name, topics, uncompared, 2 * LEADERS_MS_MAX)
+        adopted = {
+            n: one for n, one in self._topics(MirrorState.MIRRORING).items() if one.is_adopted
+        }
+        _, faults = await self._tails.wait(self._link.name, adopted, uncompared, 2 * LEADERS_MS_MAX)
         refuse(sentences(faults))
 
     def _report(

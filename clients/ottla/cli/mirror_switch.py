@@ -30,7 +30,7 @@ from ottla.core.mirror_switch import (
     SwitchError,
     SwitchReport,
 )
-from ottla.core.problems import named
+from ottla.core.problems import NAMES_MAX, named
 
 Report = TypeVar("Report", SwitchReport, ReverseReport)
 
@@ -201,9 +201,11 @@ def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
 def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
     yield "What may be missing (--json has the offsets of each partition):"
     for one in topics:
-        text = f"records from the end offsets of {named('partition', [*map(str, one.end_offsets)])}"
+        ends = [f"{end} in partition {index}" for index, end in enumerate(one.end_offsets)]
+        more = ", …" if len(ends) > NAMES_MAX else ""
+        text = f"records from offset {', '.join(ends[:NAMES_MAX])}{more}"
         if one.complete_timestamp_ms:
-            text += f", written after about {moment(one.complete_timestamp_ms)}"
+            text += f"; written after about {moment(one.complete_timestamp_ms)}"
         if one.missing_records:
             text += f"; at least {counted(one.missing_records, 'record')}"
         elif None in one.source_end_offsets:
@@ -221,9 +223,9 @@ def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
             )
         if more := one.aborted_count - len(one.aborted):
             yield f"  {one.name}: {more:,} more are aborted"
-        if ids := [*map(str, one.doubtful_producer_ids)]:
-            yield f"  {one.name}: the last ones of {named('producer', ids)} may lack other parts"
-    yield "Groups continue at their last copied offsets, and may read some records again."
+        if ids := ", ".join(map(str, one.doubtful_producer_ids)):
+            yield f"  {one.name}: the last ones of these producers may lack other parts: {ids}"
+    yield "A group may read some records again, or be past records whose results are missing."
 
 
 def _reverse_lines(report: ReverseReport, executed: bool) -> Iterator[str]:

@@ -1,0 +1,274 @@
+"""Switches with real logs and the controller's decisions, interrupted at each command."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from types import SimpleNamespace
+
+import pytest
+
+from broker.mirror import reversal, switching
+from broker.mirror.admin import MirrorAdmin, NewMirror
+from broker.mirror.calls import AdminCall
+from broker.mirror.clients import find_clients
+from broker.mirror.context import MirrorContext
+from broker.mirror.late_writes import late_records, read_promotion
+from broker.mirror.source import SourceError
+from controller.commands import apply
+from controller.mirror_state import MirroredTopicRemoved, MirrorLinkRemoved, MirrorState
+from controller.state import FeatureChanged
+from ottla.core.backup import from_json
+from ottla.core.errors import ErrorCode
+from ottla.core.mirror import Link
+from ottla.core.mirror_switch import (
+    LinkPromotion,
+    OpenTransaction,
+    PromotedTopic,
+    ReverseRequest,
+    SwitchReport,
+    SwitchRequest,
+)
+from tests.support.controller.cluster_states import Cluster
+from tests.support.mirror.model_source import SOURCE_ID, ModelLog, mirroring
+from tests.support.virtual_time import on_virtual_time
+from tests.unit.broker.replication.replication_support import TOPIC_ID
+
+
+class Killed(Exception):
+    pass
+
+
+class Broker(MirrorContext):
+    """Also stands for the controller, the link's runner, and the connection to the source."""
+
+    def __init__(self, target):
+        self.target, self.logs = target, target.source.logs
+        self.clock, self.metadata, self.replicas = target.clock, target.metadata, target.replicas
+        self.node_id, self.cluster_id, self.has_authorizer = 1, "here", False
+        self.audit_topic, self.schemas_topic = "_audit", "_schemas"
+        self.actions, self._handlers, self.skipped = {}, {}, {}
+        self.admin = MirrorAdmin(self, self.metadata)
+        self.controller = SimpleNamespace(catch_up=SimpleNamespace(wait=lambda _: asyncio.sleep(0)))
+        self.steps, self.hooks = 0, {}
+        """Step 1 precedes the first command, step 2 follows it, and so on."""
+        self.promotion = None
+
+    async def execute(self, command, timeout_ms, **options):
+        await self._step()
+        command.controller_epoch = self.state.controller_epoch
+        decision = apply(self.state.copy(), 100 * self.steps, command)
+        assert not decision.result.error_code, decision.result.message
+        self.target.node.tell(*decision.records)
+        await self._step()
+        return SimpleNamespace(offset=0, result=decision.result)
+
+    async def _step(self):
+        self.steps += 1
+        if self.steps in self.hooks:
+            await self.hooks[self.steps]()
+
+    async def final_sync(self, topics):
+        return []
+
+    async def offsets(self, partitions, isolation=None):
+        return {key: self.logs[key[1]].end for key in partitions}
+
+    async def read(self, function, *arguments, **options):
+        if function in (find_clients, read_promotion):
+            return self.promotion or ()
+        raise SourceError(ErrorCode.NETWORK_EXCEPTION, "the source is unreachable")
+
+    async def switch(self, action):
+        call = AdminCall(lambda kind: SwitchRequest(name="link"))
+        return from_json(SwitchReport, await self.actions[action](call))
+
+    async def reverse(self, *, sets_aside=False):
+        request = ReverseRequest(name="link", bootstrap="source:9092", sets_aside=sets_aside)
+        return await self.actions["reverse"](AdminCall(lambda kind: request))
+
+    async def become_former_source(self, *end_offsets):
+        self.target.node.tell(MirroredTopicRemoved(TOPIC_ID), MirrorLinkRemoved("link"))
+        topic = PromotedTopic(name="topic", source_topic_id=TOPIC_ID.hex(), end_offsets=end_offsets)
+        link = Link(name="link", bootstrap="", source_cluster_id="here")
+        self.promotion = LinkPromotion(link=link, is_complete=True, topics=(topic,))
+        await asyncio.sleep(1)
+
+
+async def kill():
+    raise Killed
+
+
+@contextlib.asynccontextmanager
+async def running():
+    """Two partitions with two records each."""
+
+    async def new_mirrors(*arguments):
+        return [NewMirror("topic", SOURCE_ID, 2, 1)]
+
+    logs = [ModelLog(), ModelLog()]
+    for log in logs * 2:
+        log.write()
+    async with mirroring(*logs, syncs_groups=False) as target, asyncio.TaskGroup() as group:
+        target.node.tell(FeatureChanged("metadata.version", 28))
+        target.node.tell(Cluster(1).state.brokers[1])
+        target.set_link(revision=1)
+        broker = Broker(target)
+        source = SimpleNamespace(
+            topics=lambda: target.source.topics(None),
+            offsets=broker.offsets,
+            call=broker.read,
+            close=target.source.close,
+        )
+        served = switching.Switching(broker, target.copier, SimpleNamespace(of=lambda _: broker))
+        tasks = [group.create_task(served.run("link")), group.create_task(target.wait(3_600))]
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(switching, "Source", lambda link: source)
+            patch.setattr(reversal, "new_mirrors", new_mirrors)
+            await asyncio.sleep(1)
+            yield broker, target
+        for task in tasks:
+            task.cancel()
+
+
+@pytest.mark.parametrize("step", range(1, 5))
+@on_virtual_time
+async def test_a_killed_promotion_is_complete_or_mirrors_again(step):
+    async with running() as (broker, target):
+        broker.hooks[step] = kill
+        with pytest.raises(Killed):
+            await broker.switch("promote")
+        await asyncio.sleep(2)
+        assert target.mirrored.state == ("promoted" if step == 4 else "mirroring")
+        assert broker.link("link").is_promoted == (step == 4)
+        broker.logs[0].write()
+        report = await broker.switch("promote")
+        assert not report.obstacles
+        assert report.topics[0].end_offsets == (2 if step == 4 else 3, 2)
+        assert target.mirrored.state is MirrorState.PROMOTED
+
+
+@pytest.mark.parametrize("step", [1, 2])
+@on_virtual_time
+async def test_a_promotion_does_not_tear_a_transaction_that_begins_at_the_last_moment(step):
+    async def begin():
+        broker.logs[0].begin(7)
+        await asyncio.sleep(1)
+
+    async with running() as (broker, target):
+        broker.hooks[step] = begin
+        assert "still receives records" in (await broker.switch("promote")).obstacles[0]
+        assert target.mirrored.state is MirrorState.MIRRORING
+        broker.logs[0].finish(7, is_commit=True)
+        assert not (await broker.switch("promote")).obstacles
+        assert target.records() == broker.logs[0].records()
+
+
+@on_virtual_time
+async def test_a_copy_that_is_behind_or_not_replicated_is_not_promoted():
+    async with running() as (broker, target):
+        target.elect(replicas=(1, 2))
+        broker.logs[1].high_watermark = 2
+        for log in broker.logs:
+            log.write()
+        first, second = (await broker.switch("promote")).obstacles
+        assert "(topic-0), the last records are not replicated" in first
+        assert "(topic-1), the copy is behind" in second
+        assert not broker.steps
+
+
+@on_virtual_time
+async def test_a_promotion_succeeds_only_when_every_leader_accepts_writes():
+    async def lose_leader():
+        target.elect(None)
+
+    async with running() as (broker, target):
+        broker.hooks[4] = lose_leader
+        assert "no leader responds" in (await broker.switch("promote")).obstacles[0]
+        target.elect()
+        assert not (await broker.switch("promote")).obstacles
+
+
+@pytest.mark.parametrize("step", range(1, 7))
+@on_virtual_time
+async def test_a_killed_failover_aborts_each_transaction_once_and_reports_the_torn_one(step):
+    async with running() as (broker, target):
+        for log in broker.logs:
+            log.begin(7)
+        broker.logs[1].finish(7, is_commit=True)
+        await asyncio.sleep(1)
+        target.source.is_down, broker.hooks[step] = True, kill
+        with pytest.raises(Killed):
+            await broker.switch("failover")
+        await asyncio.sleep(2)
+        assert target.mirrored.state == ("mirroring" if step == 1 else "promoted")
+        (topic,) = (await broker.switch("failover")).topics
+        assert topic.end_offsets == (3, 4)
+        assert topic.aborted == (OpenTransaction(producer_id=7, partition=0, first_offset=2),)
+        assert topic.doubtful_producer_ids == (7,)
+        assert target.partition().last_stable_offset == target.partition().log_end_offset == 4
+
+
+@on_virtual_time
+async def test_a_failover_ends_by_itself_when_a_missing_leader_returns():
+    async with running() as (broker, target):
+        target.elect(None)
+        assert "as soon as it can" in (await broker.switch("failover")).obstacles[-1]
+        assert "failover has not ended" in (await broker.switch("promote")).obstacles[0]
+        target.elect()
+        await asyncio.sleep(2)
+        assert target.mirrored.state is MirrorState.PROMOTED
+
+
+@pytest.mark.parametrize("has_diverged", [False, True])
+@pytest.mark.parametrize("step", range(1, 5))
+@on_virtual_time
+async def test_a_killed_reversal_continues_and_keeps_every_record(step, has_diverged):
+    async with running() as (broker, target):
+        await broker.become_former_source(1 if has_diverged else 2, 2)
+        broker.logs[0].write()
+        broker.hooks[step] = kill
+        with pytest.raises(Killed):
+            await broker.reverse(sets_aside=True)
+        assert broker.state.is_mirrored(broker.state.topic_ids["topic"]) == (step > 1)
+        report = await broker.reverse(sets_aside=True)
+        assert (report.obstacles, len(report.diverged)) == ((), has_diverged)
+        assert broker.link("link").generation == 1
+        await asyncio.sleep(2)
+        assert target.records() == broker.logs[0].records()
+        name = "diverged-1.topic" if has_diverged else "topic"
+        assert broker.state.topics[TOPIC_ID].name == name
+        assert broker.replicas.partition(name, 0).log_end_offset == (2 if has_diverged else 3)
+
+
+@on_virtual_time
+async def test_a_log_with_the_same_end_and_other_records_is_set_aside_only_with_consent():
+    async with running() as (broker, target):
+        await broker.become_former_source(2, 2)
+        broker.logs[0].truncate(1)
+        broker.logs[0].write()
+        kept, broker.hooks[4] = target.records(), kill
+        with pytest.raises(Killed):
+            await broker.reverse()
+        assert "--set-aside" in (await broker.reverse()).obstacles[0]
+        assert target.records() == kept
+        assert not (await broker.reverse(sets_aside=True)).obstacles
+        assert broker.state.topics[TOPIC_ID].name == "diverged-1.topic"
+
+
+@pytest.mark.parametrize(
+    ("topic_id", "ends", "late"),
+    [
+        ("aa", (5, 2), 0),
+        ("aa", (7, 0), 2),
+        ("aa", (5, 3), 1),
+        ("aa", (5, 2, 4), 4),
+        ("bb", (1,), 1),
+    ],
+)
+def test_late_records_count_also_in_new_truncated_and_recreated_logs(topic_id, ends, late):
+    topic = PromotedTopic(
+        name="t", source_topic_id="aa", end_offsets=(5, 5), source_end_offsets=(None, 2)
+    )
+    logs = {("t", index): range(end) for index, end in enumerate(ends)}
+    assert late_records([topic], {"t": topic_id}, logs) == ({"t": late} if late else {})
