@@ -11,7 +11,7 @@ import contextlib
 import logging
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
@@ -41,12 +41,16 @@ class Finding:
     """The source's offsets beyond the promotion, by topic."""
     is_split: bool = False
     """Whether the source of a link that has failed over responds, and does not follow."""
+    is_reversed: bool = False
 
 
 class LateWrites:
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
         self._findings: dict[str, Finding] = {}
+
+    def is_reversed(self, name: str) -> bool:
+        return self._findings.get(name, Finding()).is_reversed
 
     def problems(self, name: str) -> Iterator[Problem]:
         """Only the runner of the link knows them."""
@@ -84,7 +88,7 @@ class LateWrites:
         try:
             found = await source.call(_find, link, topics) if topics else Finding()
         except SourceError:
-            found = Finding(before.late_records)
+            found = replace(before, is_split=False)
         self._findings[link.name] = found
         if (
             found.late_records.keys() - before.late_records.keys()
@@ -133,7 +137,7 @@ def _find(cluster: Cluster, link: MirrorLink, topics: Sequence[PromotedTopic]) -
     if link.is_promoted and copy is not None and copy.link == link.name:
         with contextlib.suppress(ProtocolError):  # without the right to ask, the warning stays
             if read_promotion(cluster, link.name).generation > link.generation:
-                return Finding()
+                return Finding(is_reversed=True)
     ids = {name: topic.topic_id.hex() for name, topic in listed.found.items()}
     has_failed_over = any(one.is_failover and one.name in ids for one in topics)
     return Finding(late_records(topics, ids, logs), is_split=link.is_promoted and has_failed_over)

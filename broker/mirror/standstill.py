@@ -32,13 +32,13 @@ class Sample:
 async def sample(link: MirrorLink, source: Source, names: Collection[str]) -> Sample:
     """Raises SourceError."""
     topics, groups = await source.topics(), SourceGroups()
-    if link.syncs_groups:
-        groups = await source.call(
-            read_groups, link.selects_group, names.__contains__, require_stable=True
-        )
     found = [topics.found[name] for name in names if name in topics.found]
     partitions = [(topic.name, one.index) for topic in found for one in topic.partitions]
     stable_offsets = await source.offsets(partitions, isolation=IsolationLevel.READ_COMMITTED)
+    if link.syncs_groups:  # after the offsets, whose retries outlast an election
+        groups = await source.call(
+            read_groups, link.selects_group, names.__contains__, require_stable=True
+        )
     return Sample(topics, groups, stable_offsets, await source.offsets(partitions))
 
 
@@ -60,7 +60,7 @@ def movements(before: Sample, after: Sample, clients: Sequence[SourceClient] = (
             f"{_producers(clients, unstable)} commit or abort it, or wait until it times out"
         )
     if faults := after.groups.faults or before.groups.faults:
-        yield f"the offsets of groups are not final: {faults[0]}"
+        yield f"the offsets of groups are not final: {faults[0]}; try again when that has changed"
         return
     groups = {one.name: one for one in clients if one.kind == "group"}
     for group_id, commits in sorted(after.groups.offsets.items()):

@@ -221,8 +221,8 @@ def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
                 f"  {one.name}-{aborted.partition}: that of producer {aborted.producer_id} from "
                 f"offset {aborted.first_offset} is aborted, but may be committed elsewhere"
             )
-        if more := one.aborted_count - len(one.aborted):
-            yield f"  {one.name}: {more:,} more are aborted"
+        if unnamed := one.aborted_count - len(one.aborted):
+            yield f"  {one.name}: {unnamed:,} more are aborted"
         if ids := ", ".join(map(str, one.doubtful_producer_ids)):
             yield f"  {one.name}: the last ones of these producers may lack other parts: {ids}"
     yield "A group may read some records again, or be past records whose results are missing."
