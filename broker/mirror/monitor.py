@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from broker.mirror.calls import AdminCall
     from broker.mirror.context import MirrorContext
     from broker.mirror.copier import Copier
+    from broker.mirror.late_writes import LateWrites
     from broker.mirror.runner import Runners
 
 INTERVAL_MS: Final = 3_000
@@ -32,14 +33,12 @@ _OF_LEADER: Final = "status.leader"
 
 
 class Monitor:
-    """`late_writes` yields the problems of a link's source after a switch."""
-
     def __init__(
         self,
         context: MirrorContext,
         copier: Copier,
         runners: Runners,
-        late_writes: Callable[[str], Iterator[Problem]],
+        late_writes: LateWrites,
     ) -> None:
         self._context = context
         self._copier = copier
@@ -55,7 +54,7 @@ class Monitor:
     def problems(self) -> Iterator[Problem]:
         for name, problems in self._problems.items():
             yield from problems
-            yield from self._late_writes(name)
+            yield from self._late_writes.problems(name)
 
     async def run(self, name: str) -> None:
         """Runs until cancelled."""
@@ -95,7 +94,12 @@ class Monitor:
     async def _with_clients(self, name: str) -> LinkStatus:
         clients = await self._runners.of(name).clients()
         found = await self._collect(name)
-        problems = (*map(str, self._late_writes(name)), *found.problems)
+        if self._late_writes.is_reversed(name):  # the source's copies would look like clients
+            clients = clients and tuple(one for one in clients if one.members)
+            found = replace(
+                found, notes=("The link is reversed: the source follows this cluster.",)
+            )
+        problems = (*map(str, self._late_writes.problems(name)), *found.problems)
         return replace(found, clients=clients, problems=problems)
 
     async def _collect(self, name: str) -> LinkStatus:

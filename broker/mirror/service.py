@@ -40,7 +40,7 @@ class MirrorService:
         self.runners = Runners(context)
         switching, late_writes = Switching(context, self.copier, self.runners), LateWrites(context)
         self._link_tasks += [self.runners.run, switching.run, late_writes.watch]
-        self.monitor = Monitor(context, self.copier, self.runners, late_writes.problems)
+        self.monitor = Monitor(context, self.copier, self.runners, late_writes)
         self._link_tasks.append(self.monitor.run)
         self._problems.append(self.monitor.problems)
         Verifier(context)
