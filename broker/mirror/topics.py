@@ -207,7 +207,7 @@ async def new_mirrors(
         if topic is None or isinstance(found, str):
             reason = _why_absent(listed, name) if topic is None else found
             raise SourceError(ErrorCode.INVALID_REQUEST, f"'{name}' cannot be copied: {reason}")
-        factor = _factor_here(context, link, topic)
+        factor = _factor_here(context, topic)
         planned.append(
             new_mirror(topic, found, replication_factor=factor, defaults=defaults, notes=Notes())
         )
@@ -292,7 +292,7 @@ class TopicSync:
         if copy is None:
             if isinstance(settings, str):
                 return
-            factor = _factor_here(self._context, link, topic)
+            factor = _factor_here(self._context, topic)
             plan.new.append(
                 new_mirror(
                     topic, settings, replication_factor=factor, defaults=defaults, notes=notes
@@ -360,10 +360,10 @@ def _replication_factor(topic: TopicDescription) -> int:
     return min((len(one.replicas) for one in topic.partitions), default=1)
 
 
-def _factor_here(context: MirrorContext, link: MirrorLink, topic: TopicDescription) -> int:
+def _factor_here(context: MirrorContext, topic: TopicDescription) -> int:
     """Brokers that are down count: an outage must not leave a topic with fewer replicas."""
     fitted = min(_replication_factor(topic), len(context.state.brokers))
-    return link.replication_factor or max(fitted, context.default_replication_factor)
+    return max(fitted, context.default_replication_factor)
 
 
 def _first_leader_epoch(topic: TopicDescription) -> int:
