@@ -80,6 +80,8 @@ class Verifier:
         differences: list[str] = []
         keys: list[TopicPartition] = []
         async with self._opened(link) as source:
+            if not wanted.topics:
+                return await self._compare_lists(link, source)
             theirs = (await source.topics(wanted.topics)).found
             settings = await source.call(topics.read_settings, [*theirs])
             for name in paced(wanted.topics):
@@ -110,6 +112,17 @@ class Verifier:
             ),
             differences=(*differences, *groups.differences),
             notes=(*notes.sentences(), *groups.notes),
+        )
+
+    async def _compare_lists(self, link: MirrorLink, source: Source) -> Comparison:
+        theirs, state = (await source.topics()).found, self._context.state
+        copies = {state.topics[one.topic_id].name for one in state.topics_of_link(link.name)}
+        return Comparison(
+            differences=tuple(
+                f"{name}: the link selects it, but has no copy"
+                for name in paced(sorted(theirs.keys() - copies))
+                if topics.is_selected(self._context, link, theirs[name])
+            )
         )
 
     def _differences(
@@ -200,7 +213,7 @@ class Verifier:
             if is_share:
                 states = await context.share_groups.open().read_states(group_id, lambda *_: True)
                 return [
-                    (topic.name, key.partition, one.start_offset)
+                    (topic.name, key.index, one.start_offset)
                     for key, one in states.items()
                     if (topic := context.state.topics.get(key.topic_id))
                     and one.start_offset is not None

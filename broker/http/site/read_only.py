@@ -31,12 +31,13 @@ def is_change(operation: Operation, resource: ResourceType) -> bool:
 def only_reads(frame: bytes) -> bool:
     """Whether a Kafka request, without its length, leaves the cluster as it is."""
     key, version = int.from_bytes(frame[:2]), int.from_bytes(frame[2:4])
-    if key not in (ApiKey.METADATA, ApiKey.INCREMENTAL_ALTER_CONFIGS):
+    is_call = key == ApiKey.INCREMENTAL_ALTER_CONFIGS and MIRROR.encode() in frame
+    if key != ApiKey.METADATA and not is_call:
         return key in _READING_APIS
     position = _CLIENT_ID_POSITION + 2
     position += max(0, int.from_bytes(frame[_CLIENT_ID_POSITION:position], signed=True))
     position += request_header_version(key, version) >= 2  # no tagged fields
-    if key == ApiKey.INCREMENTAL_ALTER_CONFIGS:
+    if is_call:
         calls = IncrementalAlterConfigsRequest.decode(frame, version, position)
         names = [one.resource_name for one in calls.resources]
         return calls.validate_only and names in ([f"{MIRROR}list"], [f"{MIRROR}status"])

@@ -175,23 +175,24 @@ def verify(
 ) -> Verification:
     """Compare the records that the source has at the start, so a growing source cannot delay the
     end. What the link has yet to copy becomes a difference after `patience_ms`."""
-    link = status(cluster, name, topics)
-    known = link.topics
-    found = Verification(topic_count=len(known))
-    found.differences += [f"{t.name} is stopped: {t.reason}" for t in known if t.state == STOPPED]
-    if not topics:
-        found.differences += [f"{one}: it has no copy" for one in link.skipped_topics]
-    if not known:
-        found.differences.append("the link has no topic so far")
-    ranges: list[RecordRange] = []
     deadline_ms = cluster.now_ms() + patience_ms
-    for start in range(0, len(known), TOPICS_PER_CALL):
-        names = tuple(one.name for one in known[start : start + TOPICS_PER_CALL])
+
+    def compare(names: tuple[str, ...]) -> Comparison:
         while True:
             part = ask(cluster, Action.VERIFY, Selection(name=name, topics=names), Comparison)
             if not part.differences or cluster.now_ms() >= deadline_ms:
-                break
+                return part
             cluster.pause(POLL_MS)
+
+    missing = () if topics else compare(()).differences
+    known = status(cluster, name, topics).topics
+    found = Verification(topic_count=len(known), differences=[*missing])
+    found.differences += [f"{t.name} is stopped: {t.reason}" for t in known if t.state == STOPPED]
+    if not known:
+        found.differences.append("the link has no topic so far")
+    ranges: list[RecordRange] = []
+    for start in range(0, len(known), TOPICS_PER_CALL):
+        part = compare(tuple(one.name for one in known[start : start + TOPICS_PER_CALL]))
         ranges += part.ranges
         found.equal_group_offsets += part.equal_group_offsets
         found.differences += part.differences

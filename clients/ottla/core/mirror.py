@@ -29,7 +29,7 @@ class Action(StrEnum):
     STATUS = "status"
     """Selection. Result: LinkStatus."""
     VERIFY = "verify"
-    """Selection of topics. Result: Comparison."""
+    """Selection. Without topics, it compares the lists of topics. Result: Comparison."""
     VERIFY_RECORDS = "verify-records"
     """RecordRange, to the partition's leader. Result: RecordComparison."""
     PAUSE = "pause"

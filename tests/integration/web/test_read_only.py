@@ -6,6 +6,10 @@ from broker.http.site.read_only import only_reads
 from ottla.client import Admin, Producer
 from ottla.dead_letters.headers import dead_letter_headers
 from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.incremental_alter_configs_request import (
+    AlterConfigsResource,
+    IncrementalAlterConfigsRequest,
+)
 from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 from ottla.testing import Cluster
 from tests.support.http import web
@@ -17,6 +21,17 @@ def test_a_lookup_that_may_create_its_topic_is_a_change(create):
     request = MetadataRequest([MetadataRequestTopic(name="t")], allow_auto_topic_creation=create)
     frame = b"\0\3\0\x0c\0\0\0\1\0\2id\0" + request.encode(12)
     assert only_reads(frame) is not create
+
+
+def test_only_the_reports_of_mirrors_count_as_reading():
+    def reads(*actions, validate_only=True):
+        resources = [AlterConfigsResource(4, f"/mirror/{one}", []) for one in actions]
+        request = IncrementalAlterConfigsRequest(resources, validate_only)
+        return only_reads(b"\0\x2c\0\1\0\0\0\1\0\2id\0" + request.encode(1))
+
+    assert reads("status")
+    assert not reads("status", validate_only=False)
+    assert not reads("status", "create")
 
 
 def test_no_api_that_alters_counts_as_reading():

@@ -1,12 +1,15 @@
 """What an operator sees of a link: status, verify, the doctor, metrics and the console."""
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from urllib.request import urlopen
 
 import confluent_kafka as ck
 import pytest
 
 from ottla.cli.main import run
-from tests.support.mirror.pair import two_clusters
+from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from tests.support.mirror.pair import Side, two_clusters
 from tests.support.waiting import wait_until
 
 GROUP = "<b>[red]\x1b[2J"
@@ -75,7 +78,9 @@ def test_a_link_is_shown_while_it_follows_is_paused_and_stops(pair, ottla):
     producer.abort_transaction(60)
     ottla("topic add-partitions orders --total 3", at=source)
     ottla("config set --topic orders retention.ms=123456789", at=source)
+    ottla("topic create late", at=source)
     shown = ottla("mirror verify old --timeout 0", 1)
+    assert "late: the link selects it, but has no copy" in shown
     assert "orders-0: the copy lacks the offsets 3 to 4" in shown
     assert "partitions is 3 at the source, and 2 here" in shown
     assert "retention.ms is 123456789 at the source" in shown
@@ -87,3 +92,60 @@ def test_a_link_is_shown_while_it_follows_is_paused_and_stops(pair, ottla):
     assert "mirror failover old --topic orders" in ottla("mirror status --wait --timeout 60", 1)
     assert "the source has deleted it" in ottla("mirror verify old --timeout 0", 1)
     wait_until(lambda: 'ottla_node_problem{kind="mirror_stopped"} 1' in page("/metrics"))
+
+
+def test_a_busy_secure_source_is_verified_with_the_rights_that_the_manual_names(tmp_path):
+    rights = [
+        (ResourceType.TOPIC, "*", Operation.READ),
+        (ResourceType.TOPIC, "*", Operation.DESCRIBE_CONFIGS),
+        (ResourceType.GROUP, "*", Operation.DESCRIBE),
+        (ResourceType.CLUSTER, "kafka-cluster", Operation.DESCRIBE),
+    ]
+    with Side(1, secure=True) as source, Side(3) as target, source.admin() as admin:
+        admin.set_password("link", 'open "sesame";')
+        admin.create_acls(
+            [
+                Acl(kind, PatternType.LITERAL, name, "User:link", "*", right, AclPermission.ALLOW)
+                for kind, name, right in rights
+            ]
+        )
+        topic = source.fresh_topic(partitions=3)
+        for index in range(3):
+            source.observer.write(topic, [bytes(10_000)] * 300, index)
+        admin.set_share_offsets("workers", {(topic, 1): 7})
+        file = tmp_path / "client.properties"
+        file.write_text(
+            f"bootstrap.servers={source.bootstrap}\nsecurity.protocol=SASL_SSL\n"
+            f"ssl.truststore.location={source.client_config['ssl.ca.location']}\n"
+            "sasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config=ScramLoginModule required \\\n"
+            """  username="link" password='open "sesame";';\n"""
+        )
+        created = target.well("mirror", "create", "old", "--from-config", str(file), "--json")
+        has_ended = threading.Event()
+
+        def work():
+            consumer = ck.Consumer({**source.observer.config, "group.id": "billing"})
+            while not has_ended.wait(0.1):
+                (offset,) = source.observer.write(topic, "a")
+                consumer.commit(offsets=[ck.TopicPartition(topic, 0, offset)], asynchronous=False)
+            consumer.close()
+
+        with ThreadPoolExecutor(1) as pool:
+            working = pool.submit(work)
+            try:
+                shown = target.well("mirror", "status", "old", "--wait", "--json")
+                found = target.well("mirror", "verify", "old", "--timeout", "60", "--json").json
+            finally:
+                has_ended.set()
+            working.result()
+        assert found["equal_records"] > 900
+        assert found["equal_group_offsets"] >= 1
+        assert "sesame" not in created.output + shown.output + target.well("mirror", "list").output
+
+        source.kill(1)
+        target.kill(1)  # it runs the link
+        with target.admin() as observer:
+            wait_until(lambda: observer.mirror_status("old").problems)
+        failed = target.ottla("mirror", "status")
+        assert failed.code == 1
+        assert f"The lag of 1 topic ({topic}) is unknown" in failed.output
