@@ -25,6 +25,8 @@ users. A cluster without an authorizer does not check them.
 - `ottla backup status`, `list` and `verify` need DESCRIBE on the cluster. The other commands of
   `ottla backup`, and `ottla restore`, need ALTER on it. To restore one topic also needs CREATE on
   the name that it gets, and with `--as` READ on the name that it had.
+- `ottla mirror list` and `status` need DESCRIBE on the cluster. The other commands of
+  `ottla mirror` need ALTER on it, also with `--dry-run`.
 - The schema registry needs rights to [subjects](../deploy/access-control.md#subjects).
 
 """
