@@ -240,7 +240,7 @@ class MetadataCache:
 
 def _difference(before: ClusterState, after: ClusterState) -> Steps[MetadataDelta]:
     """The delta of a snapshot."""
-    delta = MetadataDelta(snapshot=True, mirrors=True)
+    delta = MetadataDelta(snapshot=True, mirrors=bool(before.mirror_links or after.mirror_links))
     delta.brokers.update(after.brokers, before.brokers)
     delta.configs.update(after.configs, before.configs)
     held = {*before.restores, *after.restores, *before.mirrored_topics, *after.mirrored_topics}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -23,7 +23,8 @@ class LazyMirror:
     async def load(self) -> MirrorService:
         if self.service is None:
             await asyncio.to_thread(importlib.import_module, "broker.mirror.service")
-            self.service = self.service or self._create()
+        if self.service is None:  # another call may have been faster
+            self.service = self._create()
             self._is_needed.set()
         return self.service
 
@@ -45,8 +46,8 @@ class LazyMirror:
             return ()
         return await (await self.load()).reservations.names_among(names)
 
-    def problems(self) -> Iterable[Problem]:
-        return () if self.service is None else self.service.problems()
+    def problems(self) -> Iterator[Problem]:
+        return iter(()) if self.service is None else self.service.problems()
 
     def _note_metadata(self, _delta: object) -> None:
         if self._metadata.state.mirror_links:

@@ -10,13 +10,14 @@ import pytest
 
 from ottla.core.errors import ProtocolError
 from ottla.core.mirror import STOPPED, LinkRequest, SourceSecurity
+from ottla.local import processes
 from tests.support.mirror.pair import Pair, Side, two_clusters
 from tests.support.waiting import SECONDS_MAX, wait_until
 
 
 @pytest.fixture(scope="module")
 def pair():
-    with two_clusters(1, 3) as pair:
+    with two_clusters(1, 3, settings={"ottla.topic.undelete.ms": 3_600_000}) as pair:
         yield pair
 
 
@@ -97,7 +98,8 @@ def test_a_topic_that_is_copied_anew_keeps_its_former_records(pair, admin, topic
 
 def test_a_cluster_without_a_link_imports_nothing_of_the_mirror(pair, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setenv("PYTHONPROFILEIMPORTTIME", "1")
+        python, *rest = processes.server_command()
+        patch.setattr(processes, "server_command", lambda: [python, "-X", "importtime", *rest])
         with Side(1) as side, side.admin() as admin:
             patch.undo()
             side.observer.write("created-by-a-client", ["a"])
@@ -106,7 +108,7 @@ def test_a_cluster_without_a_link_imports_nothing_of_the_mirror(pair, monkeypatc
             urllib.request.urlopen(f"http://{side.http_address(1)}/metrics").close()
             assert not files_with("broker.mirror", side.directory)
             admin.create_mirror(LinkRequest(name="old", bootstrap=pair.source.bootstrap))
-            wait_until(lambda: files_with("broker.mirror", side.directory))
+            assert files_with("broker.mirror.copier", side.directory)
 
 
 def files_with(text, folder):
@@ -120,7 +122,7 @@ def files_with(text, folder):
 
 def test_only_the_metadata_log_has_the_password(tmp_path):
     audit, wrong = tmp_path / "audit.log", "a-mistyped-password"
-    settings = {"audit.log.file": str(audit), "audit.log.topic": "audit", "log.level": "DEBUG"}
+    settings = {"audit.log.file": str(audit), "audit.log.topic": "audit", "log.level": "debug"}
     target = Side(1, directory=tmp_path / "data", archive=tmp_path / "archive", settings=settings)
     with Side(1, secure=True) as source, target, target.admin() as admin:
         config = source.client_config

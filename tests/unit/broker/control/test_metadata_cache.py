@@ -1,10 +1,12 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
+from controller.mirror_state import MirrorState
 from controller.state import (
     ConfigsChanged,
     ControllerInOffice,
@@ -14,6 +16,7 @@ from controller.state import (
 )
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.cluster_states import Cluster
+from tests.unit.controller.mirror_states import mirrored
 
 TOPIC = b"t" * 16
 
@@ -134,3 +137,17 @@ def test_waiting_for_an_offset() -> None:
         await waits[2]
 
     asyncio.run(test())
+
+
+def test_a_promotion_changes_the_settings_of_a_log_even_in_a_snapshot() -> None:
+    before = mirrored().state
+    before.configs.clear()
+    promoted = replace(before.topics_of_link("old")[0], state=MirrorState.PROMOTED)
+    cache, deltas = MetadataCache(), list[MetadataDelta]()
+    cache.install(before.copy(), 1, 1)
+    cache.subscribe(deltas.append)
+    cache.apply([promoted], 2, 1)
+    before.mirrored_topics.clear()
+    before.mirror_links.clear()
+    cache.install(before, 3, 1)
+    assert [(one.mirrors, one.configs) for one in deltas] == [(True, {("topic", "t")})] * 2
