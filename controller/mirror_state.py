@@ -51,8 +51,6 @@ class MirrorLink:
     excluded_groups: tuple[str, ...] = ()
     bytes_per_second: int = 0
     """0: no limit."""
-    replication_factor: int = 0
-    """Of new topics. 0: not chosen."""
     syncs_groups: bool = True
     syncs_rights: bool = True
     syncs_schemas: bool = True

@@ -30,7 +30,6 @@ class AdminCall:
     arguments: Arguments
     is_trial: bool = False
     """The call must change nothing, since the audit log leaves it out."""
-    principal: str = ""
     may_see: Callable[[str], bool] = lambda topic: True
     may_see_group: Callable[[str], bool] = lambda group: True
     shown: Callable[[str], str] = str

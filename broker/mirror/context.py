@@ -18,13 +18,10 @@ if TYPE_CHECKING:
     from broker.control.client import ControllerClient
     from broker.control.metadata_cache import MetadataCache
     from broker.coordinators.groups.group_coordinator import GroupCoordinator
-    from broker.coordinators.transactions.marker_writer import MarkerWriter
-    from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
     from broker.mirror.admin import MirrorAdmin
     from broker.replication.manager import ReplicaManager
     from broker.replication.remote_ends import RemoteEnds
     from broker.shares.lazy import LazyShareGroups
-    from broker.shares.state.interfaces import ShareStates
     from controller.mirror_state import MirrorLink
     from controller.state import ClusterState
     from ottla.core.clock import Clock
@@ -51,10 +48,7 @@ class MirrorContext:
     """Reaches `respond` of other brokers."""
     replicas: ReplicaManager
     groups: GroupCoordinator
-    transactions: TransactionCoordinator
-    markers: MarkerWriter
     share_groups: LazyShareGroups
-    share_states: ShareStates
     remote_ends: RemoteEnds
     has_authorizer: bool
     topic_defaults: Mapping[str, str]

@@ -40,20 +40,17 @@ class Links:
         context.actions[Action.RESUME] = self._resume
         context.actions[Action.DELETE] = self._delete
 
-    async def create(self, link: MirrorLink, is_trial: bool) -> LinkPlan:
-        """Store a link of `new_link`, if its source responds."""
+    async def _create(self, call: AdminCall) -> LinkPlan:
+        link = new_link(call.arguments(LinkRequest))
         check_link(self._context.state, link)
         plan = await self._plan(link)
-        if not is_trial:
+        if not call.is_trial:
             source_id = plan.link.source_cluster_id
             await self._context.admin.put_link(replace(link, source_cluster_id=source_id))
         return plan
 
     async def _list(self, call: AdminCall) -> list[Link]:
         return [described(link) for _, link in sorted(self._context.state.mirror_links.items())]
-
-    async def _create(self, call: AdminCall) -> LinkPlan:
-        return await self.create(new_link(call.arguments(LinkRequest)), call.is_trial)
 
     async def _update(self, call: AdminCall) -> LinkPlan:
         request = call.arguments(LinkRequest)

@@ -1301,7 +1301,6 @@ class MirrorLink(_message.Message):
     GROUPS_FIELD_NUMBER: _builtins.int
     EXCLUDED_GROUPS_FIELD_NUMBER: _builtins.int
     BYTES_PER_SECOND_FIELD_NUMBER: _builtins.int
-    REPLICATION_FACTOR_FIELD_NUMBER: _builtins.int
     SYNCS_GROUPS_FIELD_NUMBER: _builtins.int
     SYNCS_RIGHTS_FIELD_NUMBER: _builtins.int
     SYNCS_SCHEMAS_FIELD_NUMBER: _builtins.int
@@ -1313,7 +1312,6 @@ class MirrorLink(_message.Message):
     name: _builtins.str
     source_cluster_id: _builtins.str
     bytes_per_second: _builtins.int
-    replication_factor: _builtins.int
     syncs_groups: _builtins.bool
     syncs_rights: _builtins.bool
     syncs_schemas: _builtins.bool
@@ -1347,7 +1345,6 @@ class MirrorLink(_message.Message):
         groups: _abc.Iterable[_builtins.str] | None = ...,
         excluded_groups: _abc.Iterable[_builtins.str] | None = ...,
         bytes_per_second: _builtins.int = ...,
-        replication_factor: _builtins.int = ...,
         syncs_groups: _builtins.bool = ...,
         syncs_rights: _builtins.bool = ...,
         syncs_schemas: _builtins.bool = ...,
@@ -1359,7 +1356,7 @@ class MirrorLink(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["security", b"security"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bootstrap", b"bootstrap", "bytes_per_second", b"bytes_per_second", "excluded_groups", b"excluded_groups", "excluded_topics", b"excluded_topics", "generation", b"generation", "groups", b"groups", "is_paused", b"is_paused", "is_promoted", b"is_promoted", "name", b"name", "notes", b"notes", "replication_factor", b"replication_factor", "revision", b"revision", "security", b"security", "source_cluster_id", b"source_cluster_id", "syncs_groups", b"syncs_groups", "syncs_rights", b"syncs_rights", "syncs_schemas", b"syncs_schemas", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bootstrap", b"bootstrap", "bytes_per_second", b"bytes_per_second", "excluded_groups", b"excluded_groups", "excluded_topics", b"excluded_topics", "generation", b"generation", "groups", b"groups", "is_paused", b"is_paused", "is_promoted", b"is_promoted", "name", b"name", "notes", b"notes", "revision", b"revision", "security", b"security", "source_cluster_id", b"source_cluster_id", "syncs_groups", b"syncs_groups", "syncs_rights", b"syncs_rights", "syncs_schemas", b"syncs_schemas", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -56,7 +56,6 @@ async def call_mirror(
     call = AdminCall(
         arguments,
         is_trial=is_trial,
-        principal=session.principal,
         may_see=visible.covers,
         may_see_group=Permission(services.authorizer, session, _SEE_GROUP).covers,
         shown=visible.text,

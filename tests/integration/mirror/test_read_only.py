@@ -1,6 +1,5 @@
 """Only its link changes a mirrored topic."""
 
-
 import confluent_kafka as ck
 import pytest
 
