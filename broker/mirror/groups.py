@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -131,7 +132,8 @@ class GroupCopier:
             return
         try:
             for part in in_parts(groups):
-                stored = await self._context.call(broker_id, _STORE, (link.name, part))
+                text = json.dumps(part)  # many times faster than the call's stepwise encoder
+                stored = await self._context.call(broker_id, _STORE, (link.name, text))
                 result.kept.update(stored["kept"])
                 result.faults += stored["faults"]
         except ProtocolError as error:
@@ -168,7 +170,7 @@ class GroupCopier:
                 if not is_equal:
                     result["kept"].append(group_id)
 
-        await asyncio.gather(*(store(*one) for one in arguments[1]))
+        await asyncio.gather(*(store(*one) for one in json.loads(arguments[1])))
         return result
 
     async def _store_share(
