@@ -199,7 +199,7 @@ class LinkRunner:
         if self._partition_counts(topics) != before:
             faults.append("a topic has just changed at the source; try again")
         groups, link = CopiedGroups(), self._context.link(self._name)
-        if link.syncs_groups and not faults:
+        if link.syncs_groups and topics and not faults:
             async with self._groups_lock:
                 groups = await run_coroutine(
                     self._copier.copy(link, self._source("groups"), topics)

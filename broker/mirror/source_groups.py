@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, TypeAlias
 
 from broker.mirror.source import lacks_right, read_topics
@@ -15,6 +16,8 @@ from ottla.client.cluster import Cluster
 from ottla.client.connection import Connection, Pending
 from ottla.client.errors import ClientError, check_code, protocol_error, sentence
 from ottla.client.leaders import TopicPartition
+from ottla.client.model import IsolationLevel, OffsetSpec
+from ottla.client.offsets import list_offsets
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_share_group_offsets_request import (
@@ -81,8 +84,15 @@ def read_groups(
         try:
             for at in range(0, len(wanted), REQUESTS_IN_FLIGHT_MAX):
                 some = wanted[at : at + REQUESTS_IN_FLIGHT_MAX]
-                for group_id, pending in _send(connection, some, require_stable):
-                    _receive(connection, pending, group_id, has_topic, found)
+                read = partial(_read, connection, has_topic, require_stable, found)
+                if not (finished := read(some)):
+                    continue
+                # Kafka stores a start offset before the latest acknowledged records. A share
+                # group without lag has finished all that the log had before the request.
+                ends = _stable_ends(cluster, {key for _, key in finished}, found.faults)
+                for group_id, key in read([g for g in some if g.group_id in found.shares]):
+                    commits = found.offsets[group_id]
+                    commits[key] = max(commits[key][0], ends.get(key) or 0), ""
         except (ClientError, ProtocolError) as error:
             connection.close()
             found.faults.append(f"at the source, {sentence(error)}")
@@ -95,6 +105,34 @@ def _coordinators(cluster: Cluster) -> list[int | None]:
     names = [_OFFSETS_TOPIC] if _OFFSETS_TOPIC in cluster.topics else None
     topic = read_topics(cluster, names).found.get(_OFFSETS_TOPIC)
     return [] if topic is None else [one.leader_id for one in topic.partitions]
+
+
+def _stable_ends(
+    cluster: Cluster, partitions: set[TopicPartition], faults: list[str]
+) -> dict[TopicPartition, int | None]:
+    read_topics(cluster, {name for name, _ in partitions})
+    wanted = dict.fromkeys(partitions, OffsetSpec.LATEST)
+    try:
+        listed = list_offsets(cluster, wanted, IsolationLevel.READ_COMMITTED)
+    except (ClientError, ProtocolError) as error:
+        faults.append(f"at the source, {sentence(error)}")
+        return {}
+    return {key: one.offset for key, one in listed.items()}
+
+
+def _read(
+    connection: Connection,
+    has_topic: Callable[[str], bool],
+    require_stable: bool,
+    found: SourceGroups,
+    groups: Sequence[ListedGroup],
+) -> list[tuple[str, TopicPartition]]:
+    """Add to `found`, and return the partitions in which a share group has no lag."""
+    return [
+        (group_id, key)
+        for group_id, pending in _send(connection, groups, require_stable)
+        for key in _receive(connection, pending, group_id, has_topic, found)
+    ]
 
 
 def _send(
@@ -120,7 +158,8 @@ def _receive(
     group_id: str,
     has_topic: Callable[[str], bool],
     found: SourceGroups,
-) -> None:
+) -> set[TopicPartition]:
+    finished: set[TopicPartition] = set()
     if pending.key is ApiKey.OFFSET_FETCH:
         response = connection.receive(pending, OffsetFetchResponse)
         codes = {response.error_code}
@@ -132,12 +171,9 @@ def _receive(
     else:
         groups = connection.receive(pending, DescribeShareGroupOffsetsResponse).groups
         codes = {group.error_code for group in groups}
-        rows = [
-            (topic.topic_name, one.partition_index, one.start_offset, "", one.error_code)
-            for group in groups
-            for topic in group.topics
-            for one in topic.partitions
-        ]
+        shared = [(t.topic_name, one) for g in groups for t in g.topics for one in t.partitions]
+        rows = [(name, p.partition_index, p.start_offset, "", p.error_code) for name, p in shared]
+        finished = {(name, p.partition_index) for name, p in shared if not (p.lag or p.error_code)}
     for name, index, offset, metadata, code in rows:
         if has_topic(name):
             codes.add(code)
@@ -151,3 +187,4 @@ def _receive(
             found.faults.append(f"an open transaction at the source has offsets of {subject}")
         else:
             found.faults.append(f"at the source, {sentence(protocol_error(code, subject))}")
+    return finished & found.offsets.get(group_id, {}).keys()

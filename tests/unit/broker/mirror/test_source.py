@@ -21,6 +21,8 @@ from ottla.client.group_admin import committed_offsets
 from ottla.client.network import SocketNetwork, SocketTransport
 from ottla.core.errors import ErrorCode, InvariantError
 from ottla.protocol.api import ApiKey, api_spec
+from ottla.protocol.messages import describe_share_group_offsets_response as shared
+from ottla.record.build import build_batch
 from tests.support.client.fake_kafka import FakeKafka
 from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
@@ -179,6 +181,22 @@ async def test_a_failing_broker_or_group_is_reported_and_stops_no_other(kafka, s
     assert "readers" in found.offsets
     texts = ("broker 1", "Describe on group 'hidden'", "no coordinator")
     assert all(text in fault for text, fault in zip(texts, found.faults, strict=True))
+
+
+@pytest.mark.parametrize(("lags", "expected"), [([0, 0], 3), ([0, 1], 1), ([1], 1), ([-1], 1)])
+@in_loop
+async def test_a_share_group_without_lag_starts_at_the_end(kafka, source, lags, expected) -> None:
+    def describe(request, node_id):
+        one = shared.DescribeShareGroupOffsetsResponsePartition(start_offset=1, lag=next(reported))
+        topic = shared.DescribeShareGroupOffsetsResponseTopic("t", partitions=[one])
+        group = shared.DescribeShareGroupOffsetsResponseGroup("jobs", [topic])
+        return shared.DescribeShareGroupOffsetsResponse(groups=[group])
+
+    reported, kafka._describe_share_group_offsets = iter(lags), describe
+    kafka.served = [*kafka.served, ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS]
+    kafka.groups = [("jobs", "share", "Empty", "share")]
+    kafka.append("t", 0, build_batch([(None, b"", (), 0)] * 3))
+    assert (await source.call(read_groups, bool)).offsets == {"jobs": {("t", 0): (expected, "")}}
 
 
 def test_a_value_counts_as_moving_for_a_while_after_its_change() -> None:
