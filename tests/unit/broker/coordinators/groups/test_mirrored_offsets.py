@@ -127,3 +127,11 @@ def test_only_the_offsets_that_the_source_has_dropped_expire(mirror) -> None:
         mirror.advance(MINUTE)
         assert mirror.committed() == 5
     assert mirror.committed(partition=1) is None
+
+
+def test_offsets_survive_a_long_outage_of_this_cluster(mirror) -> None:
+    mirror.copy(5)
+    mirror.clock.advance(300 * MINUTE)
+    mirror.reload()
+    mirror.advance(2 * MINUTE)
+    assert mirror.committed() == 5
