@@ -27,6 +27,7 @@ OPTIONAL = {
     "authorizer.class.name": ("kafka.security.authorizer.AclAuthorizer",),
     "advertised.listeners": ("IN://a:1", "IN://localhost:1,OUT://:2"),
     "broker.heartbeat.interval.ms": ("100", "2000"),
+    **dict.fromkeys(("max.connections", "max.connections.per.ip"), ("50",)),
     "broker.rack": ("'a'", r"a\nb"),
     "log.dirs": ("/nowhere/a", "/nowhere/a,/nowhere/b"),
     "ssl.key.password": (SECRET,),

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from ottla.core.errors import ConfigError
@@ -23,8 +23,12 @@ def parse(text: str, file_name: str) -> dict[str, Any]:
         raise ConfigError(f"{file_name} is not valid TOML: {error}{_typed(text, error)}") from None
 
 
-def assignment(name: str, value: str) -> str:
-    """The line that sets `name` to the text `value`."""
+def assignment(name: str, value: str | int, names: Iterable[str]) -> str:
+    """The line that sets `name`. A name that begins another of `names` needs quotes."""
+    if any(other.startswith(f"{name}.") for other in names):
+        name = f'"{name}"'
+    if isinstance(value, int):
+        return f"{name} = {value}"
     escaped = value.replace("\\", "\\\\").replace('"', '\\"')
     text = "".join(one if one.isprintable() else f"\\U{ord(one):08X}" for one in escaped)
     return f'{name} = "{text}"'

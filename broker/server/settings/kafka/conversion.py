@@ -193,7 +193,7 @@ def _check_whole(draft: Draft) -> None:
     for name in required:
         if name not in draft.values and name not in draft.missing:
             draft.refuse(f"{name} is missing; set it")
-    text = "\n".join(assignment(*one) for one in (required | draft.values).items())
+    text = "\n".join(assignment(*one, draft.values) for one in (required | draft.values).items())
     with draft.collecting():
         for fault in all_faults(load(NodeSettings, text=text).settings):
             if draft.missing.isdisjoint(re.findall(r"[\w.]+", fault)):

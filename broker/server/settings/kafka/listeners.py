@@ -38,6 +38,13 @@ def convert_listeners(draft: Draft, hostname: str | None) -> Listeners:
     accepts_plaintext = values.get("allow.plaintext", "").lower() == "true"
     _from_host_and_port(draft)
     of_controllers = [_name(one) for one in draft.items("controller.listener.names")]
+    between = _name(
+        values.get("inter.broker.listener.name")
+        or values.get("security.inter.broker.protocol")
+        or "PLAINTEXT"
+    )
+    if between != "CONTROLLER":  # never serves clients, even if the source does not list it
+        of_controllers.append("CONTROLLER")
     protocols = _protocols(draft, of_controllers)
     bound = _parse(draft, "listeners", protocols)
     advertised = _parse(draft, _ADVERTISED, protocols)
@@ -67,11 +74,6 @@ def convert_listeners(draft: Draft, hostname: str | None) -> Listeners:
         values.setdefault("allow.plaintext", "true")
     _rename_own_settings(draft, clients)
 
-    between = _name(
-        values.get("inter.broker.listener.name")
-        or values.get("security.inter.broker.protocol")
-        or "PLAINTEXT"
-    )
     inter_broker = next((one for one in clients if one.name == between), next(iter(clients), None))
     of_nodes = [*of_controllers, inter_broker.name if inter_broker else between]
     return Listeners(

@@ -36,9 +36,9 @@ def report(text: str, path: str, hostname: str) -> str:
                 'cluster.id = ""  # from ottla-server --new-cluster-id; the same on every node'
             )
         elif spec.config_type in (ConfigType.INT, ConfigType.LONG) and value.isdecimal():
-            lines.append(f"{name} = {int(value)}")
+            lines.append(assignment(name, int(value), result.settings))
         else:
-            lines.append(assignment(name, value))
+            lines.append(assignment(name, value, result.settings))
     notes = [
         *result.notes,
         "log.dirs and metadata.log.dir must not contain Kafka's data; 'ottla restore --from-kafka' "

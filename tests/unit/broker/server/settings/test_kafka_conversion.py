@@ -53,6 +53,8 @@ def of_variables(**variables: str) -> Conversion:
         ("log.retention.hours=-1", "log.retention.ms=-1"),
         ("log.retention.ms=-1\nlog.retention.hours=168", "log.retention.ms=-1"),
         ("log.retention.hours=0\nlog.retention.minutes=10", "log.retention.ms=600000"),
+        ("max.connections=9\nmax.connections.per.ip=5", "max.connections=9"),
+        (QUORUM + "controller.listener.names=", "listeners=PLAINTEXT://:19092"),
         ("log.cleanup.policy=", "log.cleanup.policy="),
         ("log.flush.scheduler.interval.ms=50", "log.flush.interval.ms=50"),
         ("log.message.timestamp.difference.max.ms=9", "log.message.timestamp.before.max.ms=9"),
