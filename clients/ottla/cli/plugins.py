@@ -36,6 +36,14 @@ class PluginGroup(TyperGroup):
         super().__init__(**settings)
         add_to_commands(self)
 
+    def invoke(self, ctx: Any) -> Any:
+        try:
+            return super().invoke(ctx)
+        except Exception as error:  # the class of NoSuchOption depends on Typer's version
+            if getattr(error, "possibilities", None) and hasattr(error, "option_name"):
+                _warn_of_unit(error)
+            raise
+
     def list_commands(self, ctx: Any) -> list[str]:
         built_in = super().list_commands(ctx)
         return built_in + [name for name in sorted(installed()) if name not in built_in]
@@ -46,6 +54,14 @@ class PluginGroup(TyperGroup):
             return found
         entry = installed().get(cmd_name)
         return None if entry is None else _load(entry)
+
+
+def _warn_of_unit(error: Any) -> None:
+    """Typer suggests --timeout for Kafka's --timeout-ms, but that option is in seconds."""
+    from ottla.core.similar_names import unit_of
+
+    if unit := unit_of(error.option_name):
+        error.message = f"{error.message.rstrip('.')}. A unit belongs to the value, as in 24{unit}."
 
 
 def _load(entry: EntryPoint) -> Any:

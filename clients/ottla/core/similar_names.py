@@ -37,8 +37,13 @@ def did_you_mean(
     if not units:
         return question
     usual = "GB" if _ending(names[0]) == "bytes" else "h"
-    example = f"24{ending if quantity else usual}"
+    example = f"24{unit_of(typed) or usual}"
     return f"{question} {' and '.join(units)}, so write the value with its unit, as in {example}"
+
+
+def unit_of(name: str) -> str | None:
+    """The unit of time or size with which `name` ends."""
+    return _ending(name) if _quantity(_ending(name)) else None
 
 
 def _ending(name: str) -> str:

@@ -1,6 +1,7 @@
 import pytest
 import typer
 
+from ottla.cli.main import run
 from ottla.cli.units import seconds, setting_value
 
 
@@ -53,3 +54,8 @@ def test_a_tiny_retention_without_a_unit_causes_a_warning(capsys):
     assert capsys.readouterr().err == ""
     assert setting_value("retention.ms", "14") == "14"
     assert "retention.ms=14d" in capsys.readouterr().err
+
+
+def test_the_suggestion_for_an_option_with_a_unit_keeps_the_unit(capsys):
+    assert run(["consume", "orders", "--timeout-ms", "5"]) == 2
+    assert "24ms" in capsys.readouterr().err
