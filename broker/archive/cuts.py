@@ -7,6 +7,8 @@
 3. The brokers release their commits.
 4. Metadata that is proven to be current must name the same partitions and leader epochs.
    Otherwise a leader or a coordinator may have been replaced without knowing it.
+
+A mirror link copies each partition's markers on its own, so a cut can divide their transactions.
 """
 
 from __future__ import annotations

@@ -117,8 +117,10 @@ class Draft:
             is_backed_up=selection.is_backed_up(state, topic, config),
             is_compacted=config.compacts,
             leader_epoch_max=max(one.leader_epoch for one in topic.partitions),
+            is_mirrored=state.is_mirrored(topic.topic_id),
         )
-        if entry.is_tiered and topic.topic_id not in state.restores:
+        # A mirrored topic follows the start of its source, through the floor.
+        if entry.is_tiered and not entry.is_mirrored and topic.topic_id not in state.restores:
             self._configs[topic.topic_id] = config
         wanted = []
         for index, position in enumerate(paced(positions)):

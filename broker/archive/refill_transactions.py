@@ -1,7 +1,8 @@
 """Ends the transactions of a refilled log whose markers were lost with the log's end.
 
 Such a transaction would block `read_committed` for ever, or become part of its producer's next one.
-It is aborted, as in a restore. One that its coordinator has yet to end stays open.
+It is aborted, as in a restore. One that its coordinator has yet to end stays open. So do those of a
+mirrored topic: their markers come from the source, whose next record needs the next offset.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ async def abort_finished(
         for producer_id, producer in log.producers.items()
         if (first := producer.transaction_first_offset) is not None and first < archived.end_offset
     }
-    if not opened:
+    if not opened or state().is_mirrored(log.topic_id):
         return
     question = pb.UnfinishedQuestion(
         topic=replica.topic,

@@ -69,6 +69,12 @@ def plan_topic(
     for key in (LEADER_THROTTLED_REPLICAS, FOLLOWER_THROTTLED_REPLICAS):
         if configs.pop(key, None):
             notes.add("The throttles of replication are dropped: {}.", name)
+    if source.is_mirrored:
+        notes.add(
+            "These topics were mirrored. They return writable and without their link, and their "
+            "last transactions may not be whole: {}.",
+            name,
+        )
     factor = max(1, min(source.replication_factor, broker_count))
     if factor < source.replication_factor:
         notes.add(f"The replication factor is lowered to {factor}: {{}}.", name)

@@ -274,6 +274,7 @@ class Restorer:
             if own.topic_id in state.restores:
                 in_the_way.append(own.name)
             elif not own.internal and own.name in selected:
+                state.check_writable(own.topic_id)
                 notes.add("These empty topics are replaced: {}.", own.name)
             elif not own.internal:
                 notes.add("These topics are not in the point, and stay as they are: {}.", own.name)
