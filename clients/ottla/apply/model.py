@@ -8,6 +8,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from ottla.core import broker_configs, topic_configs
 from ottla.core.acls import Acl
+from ottla.core.mirror import LinkStatus
 from ottla.core.quota_types import CLIENT_ID, IP, USER
 
 SECTIONS: Final = ("settings", "topics", "consumer-groups", "users", "rights", "quotas", "schemas")
@@ -130,3 +131,4 @@ class State(Resources):
     password_matches: dict[str, bool | None] = field(default_factory=dict)
     """For each user with a password, whether it is the file's. None: that is unknown."""
     subjects: dict[str, SubjectState] = field(default_factory=dict)
+    mirrors: list[LinkStatus] = field(default_factory=list)

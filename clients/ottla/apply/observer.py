@@ -27,7 +27,13 @@ from ottla.client.configs import (
     describe_own_configs,
 )
 from ottla.client.connection import Connection
-from ottla.client.errors import AuthenticationError, LoginRefusedError, NoClusterError, check_code
+from ottla.client.errors import (
+    AuthenticationError,
+    LoginRefusedError,
+    NoClusterError,
+    UnsupportedApiError,
+    check_code,
+)
 from ottla.client.quotas import QuotaEntity
 from ottla.client.security import Mechanism, Security
 from ottla.client.users import UserDescription
@@ -68,6 +74,9 @@ def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None 
     if wanted and "settings" in sections:
         with _if_allowed():
             state.undeletable_topics = {one.name for one in admin.list_deleted_topics()}
+    if wanted:
+        with _if_allowed(), contextlib.suppress(UnsupportedApiError):
+            state.mirrors = [admin.mirror_status(one.name) for one in admin.list_mirrors()]
     if "consumer-groups" in sections:
         with _section(state, "consumer-groups"):
             _read_groups(admin, state, wanted)

@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 from ottla.apply import plan as steps
 from ottla.apply.losses import Layers, loss
+from ottla.apply.mirrors import without_mirrored
 from ottla.apply.model import Declaration, Settings, State, SubjectState, Topic, User
 from ottla.apply.plan import Consent, Plan, Risk
 from ottla.apply.rights import is_super_user, locked_out
@@ -43,7 +44,7 @@ class Options:
 def make_plan(wanted: Declaration, state: State, options: Options) -> Plan:
     if refusal := file_refusal(wanted, state.cluster_id, options):
         return Plan(state.cluster_id, refusals=[refusal])
-    planner = _Planner(wanted, state, options)
+    planner = _Planner(without_mirrored(wanted, state, prunes=options.prune), state, options)
     planner.schemas()  # first, because the registry cannot validate all of them in advance
     planner.settings()
     planner.topics()

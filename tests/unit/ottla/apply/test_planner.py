@@ -12,6 +12,7 @@ from ottla.apply.model import BrokerDefaults, Resources, State
 from ottla.apply.plan import Consent, Plan
 from ottla.apply.planner import Options, make_plan
 from ottla.apply.reader import parse_declaration
+from ottla.core.mirror import MIRRORING, PROMOTED, Link, LinkStatus, TopicStatus
 
 
 def planned(before: str, after: str, *, prune: bool = False, **state: Any) -> Plan:
@@ -130,3 +131,36 @@ def test_a_lockout_needs_consent(after: str, locks_out: bool, own_user: str | No
 
 def test_rights_without_an_authorizer_are_refused() -> None:
     assert planned(topic(), "rights: [deny a read topic:a]", has_authorizer=False).refusals
+
+
+def mirror(state: str = MIRRORING, *names: str, **link: Any) -> list[LinkStatus]:
+    topics = tuple(TopicStatus(name=one, state=state, partition_count=2) for one in ("a", *names))
+    return [LinkStatus(link=Link(name="old", bootstrap="", **link), topics=topics)]
+
+
+def test_a_copy_receives_only_its_own_settings_until_it_is_promoted() -> None:
+    before = topic("retention.ms: 1000, retention.bytes: -1")
+    after = "topics: {a: {partitions: 3, settings: {retention.ms: 9d, min.insync.replicas: 3}}}"
+    plan = planned(before, after, mirrors=mirror())
+    assert [step.after for step in plan.steps] == [
+        {"retention.ms": "1000", "retention.bytes": "-1", "min.insync.replicas": "3"}
+    ]
+    assert "change retention.ms, its partitions at the source" in plan.warnings[0]
+    assert not planned(before, topic("retention.ms: 1000"), mirrors=mirror()).warnings
+    assert planned(before, after, mirrors=mirror(PROMOTED)) == planned(before, after)
+
+
+def test_no_topic_takes_the_name_of_a_future_copy() -> None:
+    after = "topics: {b: {}, own-1: {}}"
+    plan = planned(topic(), after, mirrors=mirror(excluded_topics=("own-*",)))
+    assert [step.name for step in plan.steps] == ["own-1"]
+    assert "'b' is not created" in plan.warnings[0]
+    assert len(planned(topic(), after, mirrors=mirror(PROMOTED)).steps) == 2
+
+
+def test_copied_rights_and_schemas_are_left_to_the_link() -> None:
+    before = "rights: ['allow User:shop read topic:a']"
+    after = """rights: []\nschemas: {s: {type: avro, schema: '"int"'}}\n...\n"""
+    plan = planned(before, after, prune=True, mirrors=mirror(MIRRORING, "_schemas"))
+    assert (plan.steps, len(plan.warnings)) == ([], 2)
+    assert len(planned(before, after, prune=True, mirrors=mirror(syncs_rights=False)).steps) == 2
