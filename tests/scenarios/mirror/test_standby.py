@@ -91,7 +91,8 @@ def test_a_standby_takes_over_the_former_source_follows_and_the_clients_switch_b
             register(east, "string")
         wait_until(lambda: "is reversed" in str(status(west, "main").notes))
         found = status(west, "main")
-        assert not (found.problems or found.clients)
+        assert not found.problems
+        assert not found.clients
 
         east.well("mirror", "promote", "main")
         assert east.observer.write(equal, "f") == [5]
