@@ -10,8 +10,10 @@ from typing import Final
 from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
 from broker.mirror.definition import changed_link, described, new_link
+from broker.mirror.failover import LEADERS_MS_MAX, unaborted
 from broker.mirror.runner import check_source
 from broker.mirror.source import Source, SourceError
+from broker.mirror.tails import Tails, sentences
 from broker.mirror.topics import mirroring, new_mirrors
 from controller.generated import metadata_pb2 as pb
 from controller.mirror_commands import check_link, delete_link
@@ -31,8 +33,9 @@ CATCH_UP_MS: Final = 10_000
 class Links:
     """Any broker serves these. Only a new link, address, credential or pattern needs the source."""
 
-    def __init__(self, context: MirrorContext) -> None:
+    def __init__(self, context: MirrorContext, tails: Tails) -> None:
         self._context = context
+        self._tails = tails
         context.actions[Action.LIST] = self._list
         context.actions[Action.CREATE] = self._create
         context.actions[Action.UPDATE] = self._update
@@ -141,7 +144,15 @@ class Links:
         """The stopped copies stay under other names, since they may be the only ones."""
         with _asking_source(), contextlib.closing(Source(link)) as source:
             planned = await new_mirrors(self._context, link, source, [*stopped])
-        for one in () if is_trial else planned:
+        if is_trial:
+            return
+        # An open transaction would block the readers of the former copy for ever.
+        _, faults = await self._tails.wait(
+            link.name, stopped, unaborted, LEADERS_MS_MAX, aborting=stopped.values()
+        )
+        if faults:
+            raise ProtocolError(ErrorCode.INVALID_REQUEST, "; ".join(sentences(faults)))
+        for one in planned:
             topic_id = stopped[one.name].topic_id
             aside_name = f"{one.name[:230]}.stopped-{topic_id.hex()[:8]}"
             new = replace(one, replaces=topic_id, aside_name=aside_name)

@@ -16,6 +16,7 @@ from broker.mirror.monitor import Monitor
 from broker.mirror.reservations import Reservations
 from broker.mirror.runner import Runners
 from broker.mirror.switching import Switching
+from broker.mirror.tails import Tails
 from broker.mirror.verify import Verifier
 from ottla.core.problems import Problem
 
@@ -30,13 +31,13 @@ class MirrorService:
 
     def __init__(self, context: MirrorContext) -> None:
         self.context = context
-        self.links = Links(context)
         self.copier = Copier(context)
         self._broker_tasks: list[Callable[[], Awaitable[None]]] = [self.copier.run]
-        self.reservations = Reservations(context)
         self._link_tasks: list[Callable[[str], Awaitable[None]]] = []
         """Each runs once for each link, with its name, while this broker is the runner."""
         self._problems: list[Callable[[], Iterable[Problem]]] = []
+        Links(context, Tails(context, self.copier))
+        self.reservations = Reservations(context)
         self.runners = Runners(context)
         switching, late_writes = Switching(context, self.copier, self.runners), LateWrites(context)
         self._link_tasks += [self.runners.run, switching.run, late_writes.watch]

@@ -6,6 +6,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+import confluent_kafka as ck
 import pytest
 
 from ottla.core.errors import ProtocolError
@@ -72,6 +73,14 @@ def test_an_undeleted_copy_continues_and_a_deleted_one_returns(pair, admin, topi
 
 
 def test_a_topic_that_is_copied_anew_keeps_its_former_records(pair, admin, topic):
+    producer = ck.Producer(pair.source.observer.config | {"transactional.id": "left-open"})
+    producer.init_transactions(SECONDS_MAX)
+    producer.begin_transaction()
+    producer.produce(topic, "undecided", partition=0)
+    producer.flush(SECONDS_MAX)
+    del producer
+    pair.source.observer.write(topic, ["behind it"])
+    pair.wait_copied(topic)
     former = pair.target.observer.records(topic)
     with pytest.raises(ProtocolError, match="only stopped topics"):
         admin.resume_mirror("old", [topic], copy_anew=True)
@@ -88,6 +97,7 @@ def test_a_topic_that_is_copied_anew_keeps_its_former_records(pair, admin, topic
     pair.assert_equal(topic)
     (aside,) = [one.name for one in admin.list_topics() if ".stopped-" in one.name]
     assert pair.target.observer.records(aside) == former
+    assert pair.target.observer.records(aside, committed=True)[0][-1] == former[0][-1]
     pair.target.kill_all()
     pair.target.start_all()
     pair.target.wait_in_sync(aside)
