@@ -17,7 +17,7 @@ from pathlib import Path
 from ottla.local.plan import ADMINISTRATOR
 from ottla.local.ports import free_ports
 from tests.benchmark.compare.system import NODES, System
-from tests.support.kafka.apache_kafka import JARS_VARIABLE
+from tests.support.kafka.apache_kafka import JARS_VARIABLE, java
 from tests.support.security.certificates import Authority
 
 HEAP = ("-Xmx1G", "-Xms1G")
@@ -71,6 +71,7 @@ def class_path() -> str:
 
 class KafkaSystem(System):
     name = "kafka"
+    tuning: tuple[str, ...] = (*HEAP, *JVM)
 
     def __init__(
         self, folder: Path, more_settings: dict[str, int] | None = None, *, secure: bool = False
@@ -104,7 +105,7 @@ class KafkaSystem(System):
     def spawn(self, node_id: int) -> None:
         folder = self._folder / f"node-{node_id}"
         # It ends with the benchmark, however that ends.
-        command = ["setpriv", "--pdeathsig", "KILL", "java", *HEAP, *JVM, "-cp", class_path()]
+        command = ["setpriv", "--pdeathsig", "KILL", "java", *self.tuning, "-cp", class_path()]
         with open(folder / "output.log", "ab") as output:
             self._processes[node_id] = subprocess.Popen(
                 [*command, "kafka.Kafka", str(folder / "server.properties")],
@@ -171,8 +172,8 @@ class KafkaSystem(System):
 def _format(file: Path) -> None:
     user = f"SCRAM-SHA-512=[name={ADMINISTRATOR},password={PASSWORD}]"
     subprocess.run(
-        ["java", "-cp", class_path(), "kafka.tools.StorageTool", "format", "-t", _CLUSTER_ID,
-         "-c", str(file), "--add-scram", user],
+        java("kafka.tools.StorageTool", "format", "-t", _CLUSTER_ID,
+             "-c", str(file), "--add-scram", user),
         check=True,
         capture_output=True,
         timeout=_FORMAT_SECONDS_MAX,

@@ -84,14 +84,7 @@ class System(ABC):
         return cpu_seconds_with_children(self.pids())
 
     def compiler_threads(self) -> dict[int, float]:
-        """The CPU seconds of each JIT compiler thread of JVMs, by thread id."""
-        found = {}
-        for pid in (pid for node_pid in self.pids() for pid in _family(node_pid)):
-            for thread in Path(f"/proc/{pid}/task").iterdir():
-                with contextlib.suppress(OSError):  # the thread has ended
-                    if "CompilerThre" in (thread / "comm").read_text():  # 15 characters at most
-                        found[int(thread.name)] = _cpu_seconds_in(thread)
-        return found
+        return compiler_threads(self.pids())
 
     def compiler_seconds(self) -> float:
         """The part of `cpu_seconds` that these threads have used."""
@@ -133,6 +126,17 @@ class System(ABC):
 
     def _admin(self) -> Admin:
         return Admin(self.bootstrap, timeout_seconds=60.0)
+
+
+def compiler_threads(pids: Sequence[int]) -> dict[int, float]:
+    """The CPU seconds of each JIT compiler thread of JVMs, by thread id."""
+    found = {}
+    for pid in (pid for node_pid in pids for pid in _family(node_pid)):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            with contextlib.suppress(OSError):  # the thread has ended
+                if "CompilerThre" in (thread / "comm").read_text():  # 15 characters at most
+                    found[int(thread.name)] = _cpu_seconds_in(thread)
+    return found
 
 
 def cpu_seconds_of(pid: int) -> float:

@@ -19,7 +19,7 @@ from tests.support.kafka.apache_kafka import JARS_VARIABLE
 
 PROGRAMS = Path(__file__).with_name("programs")
 KARAPACE_VARIABLE = "OTTLA_KARAPACE"
-_JAVA = ("java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
+_TUNING = ("-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 
 
 class Unavailable(Exception):
@@ -49,12 +49,14 @@ def from_pypi(name: str, package: str) -> Installation:
     )
 
 
-def connect() -> Installation:
+def connect(tuning: tuple[str, ...] = _TUNING) -> Installation:
     _require("java", "mvn")
     copy = "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=jars"
     jars = _build("connect", "rm -rf jars", copy) / "jars"
     quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
-    return Installation(_jar_version(jars, "connect-runtime"), (*_JAVA, quiet, "-cp", f"{jars}/*"))
+    return Installation(
+        _jar_version(jars, "connect-runtime"), ("java", *tuning, quiet, "-cp", f"{jars}/*")
+    )
 
 
 def streams() -> Installation:

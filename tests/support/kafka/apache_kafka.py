@@ -23,6 +23,8 @@ JARS_VARIABLE = "OTTLA_KAFKA_JARS"
 START_SECONDS_MAX = 90.0
 STOP_SECONDS_MAX = 60.0
 TOOL_SECONDS_MAX = 120.0
+SMALL_JVM = ("-Xmx320m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
+"""The tests' machines are small: one collector thread, no time spent on optimizing."""
 _TOOLS = ROOT / "tests" / "conformance" / "kafka" / "Tools.java"
 _RECORD = re.compile(r"^\| offset: (\d+) ")
 _GAP_BEFORE_A_FILE = re.compile(
@@ -44,11 +46,9 @@ _SETTING = re.compile(
 _BATCH = re.compile(r"^baseOffset: (\d+) lastOffset: (\d+) count: (\d+) .* isvalid: (\w+)$", re.M)
 
 
-def java(*arguments: str) -> list[str]:
+def java(*arguments: str, tuning: Sequence[str] = SMALL_JVM) -> list[str]:
     """The command of a JVM that has Kafka's jars."""
     jars = os.path.join(os.environ[JARS_VARIABLE], "*")
-    # The tests' machines are small: one collector thread, no time spent on optimizing.
-    tuning = ["-Xmx320m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
     return ["java", *tuning, "-cp", jars, *arguments]
 
 
@@ -177,7 +177,9 @@ class ApacheKafka:
         listener: str = "PLAINTEXT",
         settings: Mapping[str, str] | None = None,
         users: Sequence[tuple[str, str]] = (),
+        tuning: Sequence[str] = SMALL_JVM,
     ) -> None:
+        self._tuning = tuning
         self.data = folder / "data"
         self._listener = listener
         self._settings = settings or {}
@@ -189,6 +191,11 @@ class ApacheKafka:
     @property
     def bootstrap(self) -> str:
         return f"127.0.0.1:{self._ports[0]}"
+
+    @property
+    def pid(self) -> int:
+        assert self._process is not None
+        return self._process.pid
 
     def __enter__(self) -> ApacheKafka:
         client, controller = self._ports
@@ -222,7 +229,10 @@ class ApacheKafka:
         _tools.run(*format_command, "-c", str(file))
         with open(self._folder / "output.log", "wb") as output:
             self._process = subprocess.Popen(
-                java("kafka.Kafka", str(file)), stdout=output, stderr=output, cwd=self._folder
+                java("kafka.Kafka", str(file), tuning=self._tuning),
+                stdout=output,
+                stderr=output,
+                cwd=self._folder,
             )
         try:
             self._wait_serving()
