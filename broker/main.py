@@ -118,11 +118,18 @@ def build_parser() -> argparse.ArgumentParser:
     return parser
 
 
-def main(arguments: Sequence[str] | None = None) -> None:
+def main(
+    arguments: Sequence[str] | None = None,
+    *,
+    first_users: FirstUsers | None = None,
+    on_serving: Callable[[int], None] | None = None,
+) -> None:
     """Parse, run, and end with 0 after a clean stop, 1 after a failure, 2 for wrong settings.
 
     The last line of a failure's output begins with ``error: ``; a traceback goes to the log alone.
     If the output is a log in JSON, that line is an event too.
+
+    `first_users` applies without --add-user. `on_serving` receives the node's id once it serves.
     """
     parser = build_parser()
     options = parser.parse_args(arguments)
@@ -144,7 +151,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     signal.signal(signal.SIGTERM, _end_at_once)
     user = options.add_user or os.environ.get(_ADD_USER)
     password_file = options.password_file or os.environ.get(_PASSWORD_FILE)
-    first_users = partial(_first_users, user, password_file) if user or password_file else None
+    if user or password_file:
+        first_users = partial(_first_users, user, password_file)
     read_nodes = partial(_nodes, options.config, options.brokers, options.local_nodes)
     notify = None if options.exit_with_parent else service_manager()
     if not (options.format or options.check):
@@ -181,6 +189,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
             join=options.join,
             exit_with_parent=options.exit_with_parent,
             first_users=first_users,
+            on_serving=on_serving,
             test_control=options.test_control,
         )
     except ConfigError as error:
@@ -377,6 +386,7 @@ def _run(
     join: bool,
     exit_with_parent: bool,
     first_users: FirstUsers | None,
+    on_serving: Callable[[int], None] | None,
     test_control: Path | None,
 ) -> None:
     import uvloop
@@ -430,6 +440,11 @@ def _run(
             finally:
                 service.end_reload()
 
+    async def announce(node: Node, report: Callable[[int], None]) -> None:
+        while not node.parts.has_formed():  # noqa: ASYNC110  (readiness has no event)
+            await asyncio.sleep(0.05)
+        report(settings.node_id)
+
     async def run(node: Node, stop: asyncio.Event, sighup: asyncio.Event) -> None:
         async with contextlib.AsyncExitStack() as stack:
             if test_control is not None:
@@ -439,6 +454,8 @@ def _run(
             beside = [reload(node, sighup)]
             if notify is not None:
                 beside.append(node.report(service))
+            if on_serving is not None:
+                beside.append(announce(node, on_serving))
             await node.run(stop, beside)
 
     os.umask(0o077)

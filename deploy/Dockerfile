@@ -1,4 +1,5 @@
 # One node of Ottla, of any role; its settings are variables (node.id is OTTLA_NODE_ID).
+# Without such variables, it reads those of Kafka's images: see docs/deploy/containers.md.
 #   docker build -f deploy/Dockerfile -t ottla .
 # Behind a package index of one's own: --build-arg PIP_INDEX_URL=…; empty means pip's default.
 ARG PYTHON_IMAGE=python:3.14-slim
@@ -35,6 +36,8 @@ RUN groupadd --gid 10001 ottla \
  && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /var/lib/ottla --shell /usr/sbin/nologin ottla \
  && install -d -o ottla -g ottla -m 0700 /var/lib/ottla
 COPY --from=build /opt/ottla /opt/ottla
+COPY deploy/image /opt/ottla/image
+RUN chmod -R 755 /opt/ottla/image && /opt/ottla/image/install.sh
 ENV PATH=/opt/ottla/bin:$PATH \
     PYTHONUNBUFFERED=1 \
     OTTLA_LOG_DIRS=/var/lib/ottla/log \
@@ -46,4 +49,4 @@ VOLUME /var/lib/ottla
 EXPOSE 9092 19092 29092
 # SIGTERM drains: leaders move, the log is flushed, the stop is marked as clean.
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["ottla-server"]
+ENTRYPOINT ["/opt/ottla/image/entrypoint"]

@@ -62,6 +62,15 @@ def stack(engine: Mapping[str, str]) -> Iterator[Stack]:
         stack.remove()
 
 
+@pytest.fixture(scope="session")
+def image(engine: Mapping[str, str]) -> Iterator[str]:
+    """The name of the image, built from the working tree."""
+    stack = Stack(f"ottla-image-{os.getpid()}", tuple(free_ports(7)), engine)
+    stack.build()
+    yield stack.image
+    stack.remove()
+
+
 @pytest.fixture
 def healthy(stack: Stack) -> Stack:
     """The stack with all of its nodes ready, whatever a test before did."""

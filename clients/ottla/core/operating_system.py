@@ -369,6 +369,12 @@ def mount_identity(path: str) -> str | None:
         return f"{name}:{kind}:mount-{mount_id}"
 
 
+def mount_of(path: str) -> tuple[str, str] | None:
+    """The id and the file system type of the mount that contains `path`. None: unknown."""
+    device = os.stat(path).st_dev
+    return _mount_of(path, f"{_os.major(device)}:{_os.minor(device)}")
+
+
 def _mount_of(path: str, device: str) -> tuple[str, str] | None:
     """Return (mount id, file system type) of the deepest mount that contains `path`.
 

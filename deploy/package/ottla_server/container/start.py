@@ -1,0 +1,143 @@
+"""Starts a node from the variables and the mounted files of a Kafka service."""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import os
+import re
+import socket
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from broker.common.settings.declared import declared
+from broker.main import EXIT_USAGE, main
+from broker.server.settings import NodeSettings
+from broker.server.settings.kafka.conversion import Conversion, convert
+from broker.server.settings.kafka.variables import properties_of
+from controller.generated.metadata_pb2 import ScramCredentialRecord
+from controller.quorum.first_users import new_user
+from ottla.core.errors import ConfigError
+from ottla.core.properties import parse_properties
+from ottla.core.text_files import read_text_file
+from ottla_server.container.volumes import folder_settings
+from storage.setting_fields import LISTENER_PREFIX, environment_name
+
+logger = logging.getLogger(__name__)
+
+IMAGE_VARIABLES: Final = {
+    "OTTLA_LOG_DIRS": "/var/lib/ottla/log",
+    "OTTLA_METADATA_LOG_DIR": "/var/lib/ottla/metadata",
+}
+"""The Dockerfile sets these."""
+_DEFAULTS: Final = {"cluster.id": "b3R0bGEtY29udGFpbmVyMQ", "node.id": "1"}
+_SETTINGS_FOLDERS: Final = (
+    "/mnt/shared/config",
+    "/bitnami/kafka/config",
+    "/opt/bitnami/kafka/config",
+    "/opt/kafka/config",
+    "/etc/kafka/docker",
+    "/etc/kafka",
+)
+
+
+def start(arguments: Sequence[str]) -> None:
+    parser = argparse.ArgumentParser(prog="kafka-server-start")
+    parser.add_argument("file", nargs="?")
+    parser.add_argument("--override", action="append", default=[], metavar="NAME=VALUE")
+    parser.add_argument("--check", action="store_true", help="print the settings, and end")
+    options = parser.parse_args(arguments)
+    flags = ["--check"] if options.check else []
+    if has_own_settings(os.environ):
+        main(flags)
+        return
+    try:
+        conversion = converted(os.environ, options.file, options.override)
+    except ConfigError as error:
+        parser.exit(EXIT_USAGE, f"error: {error}\n")
+    for note in (*conversion.notes, *conversion.unused, *notes_on_users(conversion)):
+        sys.stderr.write(f"note: {note}\n")
+    for name in [name for name in os.environ if name.startswith("KAFKA_")]:
+        del os.environ[name]  # the node would report that it ignores them
+    os.environ.update(conversion.environment())
+
+    def first_users() -> list[ScramCredentialRecord]:
+        return [record for user in conversion.users.items() for record in new_user(*user)]
+
+    main(flags, first_users=first_users if conversion.users else None, on_serving=_announce)
+
+
+def notes_on_users(conversion: Conversion) -> list[str]:
+    if not conversion.users:
+        return []
+    users = f"the users {', '.join(conversion.users)}"
+    if "controller" in conversion.settings["process.roles"]:
+        return [f"{users} are created only with a new cluster; change them with 'ottla user'"]
+    return [
+        f"{users} are not created, because this node is no controller; set OTTLA_ADD_USER and "
+        "OTTLA_ADD_USER_PASSWORD_FILE on new controllers, and add the others with 'ottla user add'"
+    ]
+
+
+def has_own_settings(environment: Mapping[str, str]) -> bool:
+    """Whether the user has given a node's setting as an OTTLA_ variable."""
+    known = {environment_name(name) for name in declared(NodeSettings)}
+    return any(
+        name in known or name.startswith(environment_name(LISTENER_PREFIX))
+        for name, value in environment.items()
+        if IMAGE_VARIABLES.get(name) != value
+    )
+
+
+def converted(
+    environment: Mapping[str, str], file: str | None = None, overrides: Sequence[str] = ()
+) -> Conversion:
+    """The settings of the node. ConfigError lists all problems."""
+    file = file or _mounted("server.properties")
+    of_file = parse_properties(read_text_file(file, "latin-1")) if file else {}
+    properties = properties_of(environment, of_file) | parse_properties("\n".join(overrides))
+    # Without any setting, apache/kafka advertises localhost.
+    hostname = socket.gethostname() if properties else "localhost"
+    problems, folders = [], {}
+    try:
+        if logins := _server_logins(environment):
+            properties.setdefault("sasl.jaas.config", logins)
+    except ConfigError as error:
+        problems.append(str(error))
+    try:
+        folders = folder_settings(properties)
+    except ConfigError as error:
+        problems.append(str(error))
+    conversion = convert(properties, hostname=hostname, defaults=_DEFAULTS, overrides=folders)
+    problems += conversion.problems
+    if problems:
+        heading = "Ottla cannot start in Kafka's place (a setting a.b is the variable KAFKA_A_B):"
+        raise ConfigError("\n- ".join([heading, *dict.fromkeys(problems)]))
+    return conversion
+
+
+def _mounted(name: str) -> str | None:
+    return next(filter(os.path.isfile, (f"{one}/{name}" for one in _SETTINGS_FOLDERS)), None)
+
+
+def _server_logins(environment: Mapping[str, str]) -> str:
+    """The KafkaServer sections of the JAAS file, without comments."""
+    options = environment.get("KAFKA_OPTS", "")
+    named = re.search(r"java\.security\.auth\.login\.config=+([^\s\"']+)", options)
+    file = named[1] if named else _mounted("kafka_jaas.conf")
+    if file is None:
+        return ""
+    quoted = r'"(?:[^"\\]|\\.)*"'
+    text = re.sub(rf"(?s)({quoted})|//[^\n]*|/\*.*?\*/", r"\1", read_text_file(file))
+    return " ".join(re.findall(rf'\bKafkaServer\s*\{{((?:{quoted}|[^"}}])*)\}}', text))
+
+
+def _announce(node_id: int) -> None:
+    """Testcontainers and many scripts wait for one of these phrases, at any log level."""
+    logger.setLevel(logging.INFO)
+    logger.info(
+        "ready; for tools that wait for Kafka's log: [KafkaServer id=%d] started "
+        "(kafka.server.KafkaServer), Transitioning from RECOVERY to RUNNING, Kafka Server started",
+        node_id,
+    )

@@ -1,0 +1,232 @@
+"""The tools of Kafka's images, as far as health checks and init containers use them.
+
+Each sends real requests, and fails if the cluster does not respond. The output has the form of
+Kafka's, because scripts search it.
+"""
+
+# ruff: noqa: T201
+from __future__ import annotations
+
+import argparse
+import random
+import re
+import select
+import socket
+import sys
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from ottla.client.admin import Admin
+from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.client.errors import ClientError
+from ottla.client.model import TopicDescription
+from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.identifiers import random_uuid, uuid_text
+from ottla_server.container.options import WAIT_SECONDS, ToolParser, connect
+
+
+def run(name: str, arguments: Sequence[str]) -> None:
+    if name in REPLACED:
+        raise ConfigError(f"this image has no {name}; use {REPLACED[name]} when the broker runs")
+    TOOLS[name](arguments)
+
+
+def _topics(arguments: Sequence[str]) -> None:
+    parser = ToolParser("kafka-topics", "ottla topic")
+    actions = parser.add_mutually_exclusive_group(required=True)
+    for action in ("--list", "--describe", "--create", "--alter", "--delete"):
+        actions.add_argument(action, action="store_true")
+    parser.flags("--if-not-exists", "--if-exists", "--exclude-internal")
+    parser.add_argument("--topic")
+    parser.add_argument("--partitions", type=int, default=-1)
+    parser.add_argument("--replication-factor", type=int, default=-1)
+    parser.add_argument("--config", action="append", type=_pair, default=[])
+    options = parser.parse(arguments)
+    if not (options.topic or options.list or options.describe):
+        parser.error("--topic is missing")
+    if not options.create and (options.config or options.replication_factor != -1):
+        parser.error("--config and --replication-factor need --create")
+    with connect(options) as admin:
+        if options.create:
+            _create(admin, options)
+            return
+        for topic in _matching(admin, options):
+            if options.list:
+                print(topic.name)
+            elif options.describe:
+                _describe(admin, topic)
+            elif options.alter:
+                admin.create_partitions(topic.name, options.partitions)
+            else:
+                admin.delete_topic(topic.name)
+
+
+def _pair(text: str) -> tuple[str, str]:
+    name, separator, value = text.partition("=")
+    if not separator:
+        raise argparse.ArgumentTypeError("expected NAME=VALUE")
+    return name, value
+
+
+def _create(admin: Admin, options: argparse.Namespace) -> None:
+    try:
+        admin.create_topic(
+            options.topic, options.partitions, options.replication_factor, dict(options.config)
+        )
+        print(f"Created topic {options.topic}.")
+    except ProtocolError as error:
+        if not (options.if_not_exists and error.code == ErrorCode.TOPIC_ALREADY_EXISTS):
+            raise
+
+
+def _matching(admin: Admin, options: argparse.Namespace) -> list[TopicDescription]:
+    """--topic is a regular expression, unless it is a valid name: a.b must not delete a-b."""
+    topics = admin.list_topics(internal=not (options.exclude_internal or options.delete))
+    if not options.topic:
+        return topics
+    try:
+        is_name = re.fullmatch(r"[\w.,-]+", options.topic)
+        text = re.escape(options.topic) if is_name else options.topic
+        pattern = re.compile(text.replace(",", "|"))
+    except re.error as error:
+        raise ConfigError(f"--topic is no regular expression: {error}") from None
+    found = [one for one in topics if pattern.fullmatch(one.name)]
+    if not (found or options.list or options.if_exists):
+        raise ClientError(f"topic '{options.topic}' does not exist")
+    return found
+
+
+def _describe(admin: Admin, topic: TopicDescription) -> None:
+    entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, topic.name))
+    print(
+        f"Topic: {topic.name}\tTopicId: {uuid_text(topic.topic_id)}",
+        f"PartitionCount: {len(topic.partitions)}\tReplicationFactor: {topic.replication_factor}",
+        "Configs: " + ",".join(f"{one.name}={one.value}" for one in entries if not one.is_default),
+        sep="\t",
+    )
+    for one in topic.partitions:
+        print(
+            f"\tTopic: {topic.name}\tPartition: {one.index}\tLeader: {str(one.leader_id).lower()}",
+            f"Replicas: {','.join(map(str, one.replicas))}\tIsr: {','.join(map(str, one.isr))}",
+            sep="\t",
+        )
+
+
+def _api_versions(arguments: Sequence[str]) -> None:
+    """Lists the brokers, without their versions."""
+    with connect(ToolParser("kafka-broker-api-versions", "ottla status").parse(arguments)) as admin:
+        for one in admin.describe_cluster().brokers:
+            print(f"{one.host}:{one.port} (id: {one.broker_id} rack: {one.rack or 'null'})")
+
+
+def _cluster(arguments: Sequence[str]) -> None:
+    parser = ToolParser("kafka-cluster", "ottla status")
+    parser.add_argument("action", choices=["cluster-id"])
+    parser.add_argument("--config", dest="command_config")
+    with connect(parser.parse(arguments)) as admin:
+        print(f"Cluster ID: {admin.describe_cluster().cluster_id}")
+
+
+def _quorum(arguments: Sequence[str]) -> None:
+    parser = ToolParser("kafka-metadata-quorum", "ottla quorum")
+    parser.add_argument("action", choices=["describe"])
+    parser.flags("--status")
+    with connect(parser.parse(arguments)) as admin:
+        quorum = admin.describe_quorum()
+        print(f"ClusterId:              {admin.describe_cluster().cluster_id}")
+        print(f"LeaderId:               {quorum.leader_id}")
+        print(f"LeaderEpoch:            {quorum.leader_epoch}")
+        print(f"HighWatermark:          {quorum.high_watermark}")
+        print(f"CurrentVoters:          {[one.node_id for one in quorum.voters]}")
+
+
+def _groups(arguments: Sequence[str]) -> None:
+    parser = ToolParser("kafka-consumer-groups", "ottla group")
+    parser.add_argument("--list", action="store_true", required=True)
+    with connect(parser.parse(arguments)) as admin:
+        for group in admin.list_groups():
+            print(group.group_id)
+
+
+def _cub(arguments: Sequence[str]) -> None:
+    parser = ToolParser("cub", "ottla status")
+    parser.add_argument("action", choices=["kafka-ready"])
+    parser.add_argument("brokers", type=int)
+    parser.add_argument("seconds", type=float)
+    options = parser.parse(arguments)
+    connect(options, options.brokers, options.seconds).close()
+
+
+def _produce(arguments: Sequence[str]) -> None:
+    from ottla.client.producer import Producer
+
+    parser = ToolParser("kafka-console-producer", "ottla produce")
+    parser.add_argument("--topic", required=True)
+    parser.add_argument("--property", "--reader-property", action="append", type=_pair, default=[])
+    options = parser.parse(arguments)
+    properties = dict(options.property)
+    has_keys = properties.pop("parse.key", "").lower() == "true"
+    separator = properties.pop("key.separator", "\t").encode()
+    if properties or not separator:
+        parser.error("--property can only set parse.key, and a key.separator that is not empty")
+    connect(options).close()
+    with Producer(options.bootstrap_server, security=options.security) as producer:
+        for number, line in enumerate(sys.stdin.buffer, 1):
+            key, value = None, line.rstrip(b"\r\n")
+            if has_keys:
+                key, found, value = value.partition(separator)
+                if not found:
+                    raise ConfigError(f"line {number} has no key.separator")
+            producer.send(options.topic, value, key)
+            if not select.select([sys.stdin], [], [], 0)[0]:  # the next line may never come
+                producer.flush()
+
+
+def _storage(arguments: Sequence[str]) -> None:
+    match arguments:
+        case ["random-uuid"]:
+            print(uuid_text(random_uuid(random.SystemRandom())))
+        case ["format", *rest] if not any(one.startswith(("--add-scram", "-S")) for one in rest):
+            print("Nothing to format: Ottla prepares its folders at the first start.")
+        case _:
+            raise ConfigError(
+                "kafka-storage: this image has only random-uuid, and format without --add-scram; "
+                "create users with 'ottla user add'"
+            )
+
+
+def _netcat(arguments: Sequence[str]) -> None:
+    parser = argparse.ArgumentParser(prog="nc", description="Check that a port is open.")
+    parser.add_argument("-z", action="store_true", required=True)
+    parser.add_argument("-v", action="store_true")
+    parser.add_argument("-w", type=float, default=WAIT_SECONDS, metavar="SECONDS")
+    parser.add_argument("host")
+    parser.add_argument("port", type=int)
+    options = parser.parse_args(arguments)
+    try:
+        socket.create_connection((options.host, options.port), options.w).close()
+    except OSError as error:
+        raise ClientError(f"cannot connect to {options.host}:{options.port}: {error}") from None
+
+
+def _zookeeper(_: Sequence[str]) -> None:
+    print("Ottla needs no ZooKeeper, so none is started.")
+
+
+TOOLS: Final[dict[str, Callable[[Sequence[str]], None]]] = {
+    "cub": _cub,
+    "kafka-broker-api-versions": _api_versions,
+    "kafka-cluster": _cluster,
+    "kafka-console-producer": _produce,
+    "kafka-consumer-groups": _groups,
+    "kafka-metadata-quorum": _quorum,
+    "kafka-storage": _storage,
+    "kafka-topics": _topics,
+    "nc": _netcat,
+    "zookeeper-server-start": _zookeeper,
+}
+REPLACED: Final = {
+    "kafka-acls": "'ottla acl'",
+    "kafka-configs": "'ottla config set', 'ottla quota set' or 'ottla user add'",
+    "kafka-console-consumer": "'ottla consume'",
+}

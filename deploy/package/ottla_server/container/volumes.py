@@ -1,0 +1,83 @@
+"""Finds the volume that a service has mounted for Kafka's data.
+
+The node's data goes into a folder `ottla` on it, so that it never mixes with Kafka's files.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from broker.server.settings.places import refuse_kafka_data
+from ottla.core.errors import ConfigError
+from ottla.core.operating_system import mount_of
+
+OWN_VOLUME: Final = Path("/var/lib/ottla")
+USUAL_FOLDERS: Final = (
+    Path("/var/lib/kafka/data"),
+    Path("/bitnami/kafka/data"),
+    Path("/tmp/kraft-combined-logs"),
+    Path("/tmp/kafka-logs"),
+)
+"""Where the images keep their data if no setting names a folder."""
+
+
+def folder_settings(properties: Mapping[str, str]) -> dict[str, str]:
+    """`log.dirs` and `metadata.log.dir` for a node that has Kafka's `properties`. Writes nothing.
+
+    ConfigError: a volume has Kafka's data, or this user cannot write to it.
+    """
+    named = _paths(properties.get("log.dirs") or properties.get("log.dir", ""))
+    named_metadata = _paths(properties.get("metadata.log.dir", ""))
+    for folder in (*named, *named_metadata, *USUAL_FOLDERS):
+        refuse_kafka_data("log.dirs", str(folder))
+    logs = _log_folders(named)
+    choices = [one / "ottla" for one in named_metadata if _volume_type(one)] + logs
+    metadata = next((one for one in choices if os.path.exists(one / "metadata")), choices[0])
+    for folder in (*logs, metadata):
+        _require_writable(folder)
+    return {
+        "log.dirs": ",".join(str(folder / "log") for folder in logs),
+        "metadata.log.dir": str(metadata / "metadata"),
+    }
+
+
+def _log_folders(named: list[Path]) -> list[Path]:
+    mounted = [one / "ottla" for one in named if _volume_type(one)]
+    # Many services mount a usual folder, although their log.dirs names another one.
+    usual = [one / "ottla" for one in USUAL_FOLDERS if _volume_type(one) not in (None, "tmpfs")]
+    choices = [mounted, *([folder] for folder in usual), [OWN_VOLUME]]
+    for folders in choices:  # a further mount must not hide the data
+        if any(os.path.exists(one / part) for one in folders for part in ("log", "metadata")):
+            return folders
+    if mounted or usual:
+        return mounted or usual[:1]
+    # Only the image's own user can write to its volume.
+    return [OWN_VOLUME if os.access(OWN_VOLUME, os.W_OK) else USUAL_FOLDERS[0] / "ottla"]
+
+
+def _paths(text: str) -> list[Path]:
+    return [Path(one.strip()).absolute() for one in text.split(",") if one.strip()]
+
+
+def _nearest_existing(folder: Path) -> Path:
+    return next(one for one in (folder, *folder.parents) if os.path.exists(one))
+
+
+def _volume_type(folder: Path) -> str | None:
+    """The type of the file system. None if the folder is in the container's own file system."""
+    mount = mount_of(str(_nearest_existing(folder)))
+    return None if mount is None or mount == mount_of("/") else mount[1]
+
+
+def _require_writable(folder: Path) -> None:
+    existing = _nearest_existing(folder)
+    if not os.access(existing, os.R_OK | os.W_OK | os.X_OK):
+        owner, user = existing.stat().st_uid, os.getuid()
+        raise ConfigError(
+            f"user {user} cannot write to {existing}, which belongs to user {owner}; add "
+            f"'user: \"{owner}\"' to the service, or run 'chown -R {user}' on the mounted folder, "
+            "and do not mount it read-only"
+        )
