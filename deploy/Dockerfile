@@ -25,7 +25,11 @@ print(*[need for need in needs if not need.startswith('ottla')], sep='\n')" > /l
  && python -m pip --python /opt/ottla/bin/python uninstall -q -y setuptools \
  && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests pygments/lexers/__pycache__
 COPY . .
-RUN python -m pip --python /opt/ottla/bin/python install -q --no-deps ./clients .
+# Type stubs, sources of extensions and the bytecode of unused modules only take space.
+RUN python -m pip --python /opt/ottla/bin/python install -q --no-deps ./clients . \
+ && cd /opt/ottla/lib/python*/site-packages \
+ && find . -type f -regex '.*\.\(pyi\|pyx\|pxd\|pxi\|c\|cpp\|hpp\|h\)' -delete \
+ && rm -rf pydantic/v1/__pycache__ authlib/integrations/*/__pycache__
 
 FROM ${PYTHON_IMAGE}
 LABEL org.opencontainers.image.title="Ottla" \
