@@ -150,6 +150,23 @@ def test_outside_and_inside_read_what_the_other_wrote(healthy: Stack) -> None:
     consumer.close()
 
 
+def test_the_service_apply_creates_the_topics_and_schemas_of_a_file(
+    healthy: Stack, tmp_path: Path
+) -> None:
+    wanted = {
+        "topics": {"applied": {"partitions": 2}},
+        "schemas": {"applied-value": {"type": "avro", "schema": '"long"'}},
+    }
+    (tmp_path / "ottla.yaml").write_text(json.dumps(wanted), "utf-8")
+    apply = f"OTTLA_APPLY_FOLDER={tmp_path} docker compose run --rm -T apply"
+    healthy.shell(f"chmod -R a+rX {tmp_path}; {apply}; {apply}", seconds_max=300)
+    assert "applied" in healthy.neighbour("topic", "list", "--bootstrap", healthy.inside)
+    subjects = httpx2.get(
+        f"http://127.0.0.1:{healthy.ports[4]}/subjects", timeout=60, trust_env=False
+    )
+    assert "applied-value" in subjects.json()
+
+
 def test_doctor_tells_the_sides_of_a_containers_network_apart(healthy: Stack) -> None:
     assert healthy.doctor_outside(healthy.outside) == []
     networks = healthy.state("broker-1")["NetworkSettings"]["Networks"]
