@@ -40,14 +40,16 @@ LOG_LINES_SHOWN = 8
 
 def run(folder: Path, seed: int, seconds: float, say: Callable[[str], None]) -> Counter[str]:
     """Return how often each event happened, or raise the first failure."""
-    archive = folder / "archive"
+    archive, standby_archive = folder / "archive", folder / "standby-archive"
     archive.mkdir()
+    standby_archive.mkdir()
     with (
         _logging_to(folder),
         shiftable_clocks(),
         AgeingCluster(BROKERS, folder / "cluster", archive) as cluster,
+        AgeingCluster(1, folder / "standby", standby_archive) as standby,
     ):
-        year = Year(cluster, archive, seed)
+        year = Year(cluster, standby, archive, seed)
         campaign = _Campaign(year, seed, say)
 
         def note_error(failure: threading.ExceptHookArgs) -> None:
@@ -61,11 +63,13 @@ def run(folder: Path, seed: int, seconds: float, say: Callable[[str], None]) -> 
                     campaign.finish()
                 require_none(year.client_errors, "in the clients")
             except Exception as error:
+                standby.kill_all()
                 cluster.kill_all()  # no repair or compaction changes the evidence
                 say(f"FAILED with seed {seed}: {error}")
-                for node in cluster.node_ids:
-                    lines = [one for one in cluster.log(node).splitlines() if " INFO " not in one]
-                    say("\n  ".join([f"node {node}:", *lines[-LOG_LINES_SHOWN:]]))
+                logs = {f"node {node}": cluster.log(node) for node in cluster.node_ids}
+                for name, log in {**logs, "the standby": standby.log(1)}.items():
+                    lines = [one for one in log.splitlines() if " INFO " not in one]
+                    say("\n  ".join([f"{name}:", *lines[-LOG_LINES_SHOWN:]]))
                 raise
             finally:
                 campaign.report()
@@ -89,6 +93,7 @@ class _Campaign:
         year, cluster = self._year, self._cluster
         with year.disturbing():
             year.visitors.start()
+            year.standby.start()
             year.load.start()
             year.wait("the groups", year.load.watch_consumers())
         round_seconds = min(ROUND_SECONDS_MIN, seconds / len(EVENTS))
@@ -117,6 +122,7 @@ class _Campaign:
             year.lead(node)
             idle_groups = year.load.watch_consumers()
             year.check(node)
+            year.check_standby()
             if event.costs_copy:
                 year.scrub()
             year.wait("the groups", idle_groups)
@@ -141,6 +147,10 @@ class _Campaign:
         with year.backup() as backup, year.new_cluster() as new:
             year.check_restore(backup, new, is_download=False)
         year.load.close()
+        self._announce("promoting the standby")
+        year.standby.promote()
+        year.check_standby()
+        assert bank.audit(year.standby.cluster) == bank.audit(cluster)
         self._announce("everything expires without an append")
         self._check_expiry()
         self._announce("scrubbing and verifying")

@@ -83,6 +83,15 @@ def _move_partitions(year: Year, node: int) -> None:
         year.assign(moves)
 
 
+def _kill_standby(year: Year, _: int) -> None:
+    """It misses the ends of two transactions whose records it has."""
+    with year.visitors.open_transactions():
+        year.wait_mirrored()
+        year.standby.cluster.kill_all()
+    year.visitors.visit()
+    year.standby.cluster.start_all()
+
+
 def _rot_twice(year: Year, _: int) -> None:
     year.damage(share=1.0, copies=2)
 
@@ -119,6 +128,7 @@ EVENTS = {
     "rot in two copies": Event(_rot_twice, costs_copy=True),
     "new certificates": Event(_renew_certificates),
     "many clients": Event(_connect_many),
+    "standby killed": Event(_kill_standby),
     "twin": Event(archive_events.start_twin),
     "disk rolled back": Event(archive_events.roll_back_disk, ends_node=True, costs_copy=True),
     "clone": Event(archive_events.start_clone),

@@ -8,7 +8,7 @@ import random
 import shutil
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from ottla_server import archive as offline
@@ -25,6 +25,7 @@ from tests.chaos.year.load import PLACES, Load, share_starts
 from tests.chaos.year.model import PROFILES, Model, Promised, Reading
 from tests.chaos.year.reading import list_offsets, read_all, read_records, retry
 from tests.chaos.year.rot import Rot
+from tests.chaos.year.standby import Standby
 from tests.chaos.year.visitors import Visitors
 from tests.support.archive.restores import restore
 from tests.support.storage.rot import replica_folder
@@ -55,13 +56,16 @@ class Backup:
 class Year:
     """A running cluster with its load and its model. Only one thread may use it."""
 
-    def __init__(self, cluster: AgeingCluster, archive: Path, seed: int) -> None:
+    def __init__(
+        self, cluster: AgeingCluster, standby: AgeingCluster, archive: Path, seed: int
+    ) -> None:
         self.cluster = cluster
         self.archive = archive
         self.rng = random.Random(f"operations {seed}")
         self.model = Model()
         self.load = Load(cluster, self.model, seed)
         self.visitors = Visitors(cluster, self.model, seed)
+        self.standby = Standby(standby, cluster)
         self.rot = Rot(seed)
         self.client_errors: list[str] = []
         self.readings = 0
@@ -88,6 +92,9 @@ class Year:
         self.wait(
             "all replicas in sync", lambda: not_in_sync(self.cluster.admin, self.cluster.node_ids)
         )
+
+    def wait_mirrored(self) -> None:
+        self.wait("the standby", self.standby.watch(), pause_seconds=0.2)
 
     def wait_compacted(self) -> None:
         def replaced() -> object:
@@ -116,8 +123,11 @@ class Year:
 
     def jump(self, days: float) -> None:
         cluster, day = self.cluster, self.cluster.day + days
+        if self.standby.is_following:
+            self.wait_mirrored()  # a jump would turn a lag of seconds into one of days
         CLIENT_LOG.info("moving the clocks to day %.1f", day)
-        retry(lambda: cluster.advance(days=max(0.0, day - cluster.day)))
+        for one in (cluster, self.standby.cluster):
+            retry(lambda one=one: one.advance(days=max(0.0, day - one.day)))
         self.model.note_jump(self._jumped_to_day)
         self._jumped_to_day = day
 
@@ -235,6 +245,17 @@ class Year:
         self.check_nodes(self.cluster)
         return reading
 
+    def check_standby(self) -> None:
+        """The visitors' offsets lie beyond their partition's end, so no mirror has the same."""
+        standby, promised = self.standby.cluster, self.load.promised()
+        reading = replace(self._read(standby, 1, self.wait_mirrored), offsets={})
+        require_none(replace(self.model, offsets={}).check(promised, reading), "on the standby")
+        self.wait(
+            "the teller's offset on the standby",
+            lambda: retry(lambda: bank.done(standby.admin)) < promised.transfers,
+        )
+        self.check_nodes(standby)
+
     def check_restore(self, backup: Backup, new: AgeingCluster, *, is_download: bool) -> None:
         """Restore a point, and compare the new cluster with the model of that time."""
         source_id, starts = self.cluster.cluster_id, backup.share_starts
@@ -260,9 +281,11 @@ class Year:
         for node, group in cluster.memory_groups.items():
             assert not group.kills, f"a process of node {node} was killed at its memory limit"
 
-    def _read(self, cluster: AgeingCluster, node: int) -> Reading:
+    def _read(
+        self, cluster: AgeingCluster, node: int, catch_up: Callable[[], None] = lambda: None
+    ) -> Reading:
         CLIENT_LOG.info("reading everything through node %d of %s", node, cluster.directory)
-        reading = read_all(cluster, PLACES, node)
+        reading = read_all(cluster, PLACES, node, catch_up)
         self.wait("the readers", lambda: self.load.readers_behind(reading))
         self.readings += 1
         return reading

@@ -35,9 +35,13 @@ def retry(action: Callable[[], T]) -> T:
     raise AssertionError("unreachable")
 
 
-def read_all(cluster: AgeingCluster, places: Collection[Place], node: int) -> Reading:
+def read_all(
+    cluster: AgeingCluster, places: Collection[Place], node: int, catch_up: Callable[[], None]
+) -> Reading:
     """Leaders return the records and the offsets, and `node` returns the schemas."""
+    catch_up()
     records = read_records(cluster, set(places) - {bank.TRANSFERS})
+    catch_up()
     records |= read_records(cluster, [bank.TRANSFERS])  # last, to have all that is in the books
     offsets = retry(lambda: read_offsets(cluster))
     schemas = {
