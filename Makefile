@@ -181,6 +181,9 @@ bench-storage: $(GROUP)test #b# Measure recovery after a crash, and 2,000 partit
 bench-archive: $(GROUP)test $(if $(filter folder,$(STORE)),,$(S3_SERVER) $(AZURE_SERVER)) #b# Measure backup, tiered reads and restores; ONLY=cost,latency,sustained,limit,read,restore,requests STORE=folder SHORT=1; needs micromamba and npm
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.archive $(if $(ONLY),--only $(ONLY)) $(if $(STORE),--store $(STORE)) $(if $(SHORT),--short)
 
+bench-mirror: $(GROUP)test $(KAFKA_JARS)/.ready #b# A mirror link beside MirrorMaker 2, and its memory; ONLY=copy|memory SHORT=1 RENDER=1; needs java and mvn
+	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.benchmark.mirror $(if $(ONLY),--only $(ONLY)) $(if $(SHORT),--short) $(if $(RENDER),--render)
+
 bench-partitions: $(GROUP)test #b# Measure three brokers with many partitions; PARTITIONS=n
 	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.many_partitions --partitions $(or $(PARTITIONS),10000)
 
