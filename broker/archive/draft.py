@@ -119,8 +119,7 @@ class Draft:
             leader_epoch_max=max(one.leader_epoch for one in topic.partitions),
             is_mirrored=state.is_mirrored(topic.topic_id),
         )
-        # A mirrored topic follows the start of its source, through the floor.
-        if entry.is_tiered and not entry.is_mirrored and topic.topic_id not in state.restores:
+        if entry.is_tiered and topic.topic_id not in state.restores:
             self._configs[topic.topic_id] = config
         wanted = []
         for index, position in enumerate(paced(positions)):
