@@ -22,6 +22,7 @@ from ottla.client.admin import Admin
 from tests.chaos.availability import Injury
 from tests.chaos.campaign import MEMBERS, Campaign, Failure
 from tests.chaos.checker import check_group
+from tests.chaos.exactly_once.application import GROUP as TRANSFORMERS
 from tests.chaos.exactly_once.campaign import (
     Applications,
     Input,
@@ -180,7 +181,14 @@ class Upgrade(Campaign):
         assert self._applications is not None
         seconds_max = SETTLED_SECONDS_MAX * self._slack()
         with Admin(self._cluster.bootstrap) as admin:
-            for _ in attempts("the applications to finish their input", seconds_max=seconds_max):
+            before = admin.committed_offsets(TRANSFORMERS)
+            for _ in attempts(
+                lambda: (
+                    f"the applications to finish their {len(self._input.acknowledged)} records; "
+                    f"their offsets went from {before} to {admin.committed_offsets(TRANSFORMERS)}"
+                ),
+                seconds_max=seconds_max,
+            ):
                 if is_settled(admin):
                     break
                 self._applications.tend()
