@@ -88,12 +88,18 @@ def change_mirror(state: ClusterState, position: Position, command: pb.ChangeMir
             check_link(state, link)
             records.append(replace(link, revision=position.index))
     _check_distinct([message.topic_id for message in command.topics])
+    retained = set(command.retained_topic_ids)
     for message in command.topics:
         if message.state not in tuple(MirrorState):
             raise _invalid(f"a mirrored topic has no state '{shown(message.state)}'")
         if not command.HasField("link") or message.link != command.link.name:
             link_named(state, message.link)
-        records += _changed_topic(state, position, command, mirrored_topic_from_message(message))
+        changes = [*_changed_topic(state, position, command, mirrored_topic_from_message(message))]
+        if changes and message.topic_id in retained:
+            name = state.topics[message.topic_id].name
+            configs = {**state.configs.get((TOPIC, name), {}), "retention.ms": "-1"}
+            records.append(ConfigsChanged(TOPIC, name, configs))
+        records += changes
     return Decision(pb.Result(), records)
 
 

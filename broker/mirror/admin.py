@@ -75,12 +75,17 @@ class MirrorAdmin:
         leader_epoch_min: int = 0,
         *,
         link: MirrorLink | None = None,
+        retained: Sequence[Uuid] = (),
     ) -> None:
-        """Compare and set all, or none: INVALID_UPDATE_VERSION. Revision 0 adopts a topic."""
+        """Compare and set all, or none: INVALID_UPDATE_VERSION. Revision 0 adopts a topic.
+
+        The topics with the ids `retained` lose their retention by age.
+        """
         message = pb.ChangeMirror(
             link=None if link is None else mirror_link_message(link),
             topics=await Work(lambda: [mirrored_topic_message(one) for one in paced(topics)]),
             leader_epoch_min=leader_epoch_min,
+            retained_topic_ids=retained,
         )
         await self._execute(pb.Command(change_mirror=message))
 

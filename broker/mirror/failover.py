@@ -17,10 +17,13 @@ from broker.mirror.late_writes import read_logs
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switch_state import NOTE, chosen, in_state, note_of, noted, store
 from broker.mirror.tails import PRODUCERS_MAX, Faults, Tail, Tails, sentences, uncommitted
+from broker.mirror.topics import local_defaults
 from controller.mirror_state import MirroredTopic, MirrorState
+from controller.state import TOPIC
 from ottla.client.leaders import TopicPartition
 from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
 from ottla.core.problems import named
+from storage.config import LogConfig
 from storage.time_slicing import paced
 
 if TYPE_CHECKING:
@@ -62,7 +65,11 @@ class Failover:
         if not (unfinished := self._unfinished()):
             return {}
         measured, faults = await self._measured(unfinished, wait_ms, is_final=True)
-        await store(context, (one for name, one in measured.items() if one != unfinished[name]))
+        changed = [one for name, one in measured.items() if one != unfinished[name]]
+        retained = [
+            one.topic_id for one in paced(changed) if note_of(one).former_retention_ms is not None
+        ]
+        await store(context, changed, retained=retained)
         ready = {name: one for name, one in self._unfinished().items() if name in measured}
         _, more = await self._tails.wait(
             self._request.name, ready, unaborted, wait_ms, aborting=ready.values()
@@ -117,8 +124,14 @@ class Failover:
             by_topic[tail.topic].append(replace(tail, source_end_offset=source_end))
         has_all = not faults and len(names) == len(chosen(self._context.state, self._request.name))
         doubtful_ms = _complete_ms(tails.values()) - MARKERS_MS if has_all else 0
+        context = self._context
+        defaults, timestamp_ms = local_defaults(context), context.clock.timestamp_ms()
         for name in paced(names - {name for name, _ in faults}):
             note = with_tails(note_of(topics[name]), by_topic[name], doubtful_ms)
+            own = context.state.configs.get((TOPIC, name), {})
+            config = LogConfig.from_topic_configs({**defaults, **own})
+            if _is_outdated(by_topic[name], config, timestamp_ms):
+                note = replace(note, former_retention_ms=config.retention_ms)
             measured[name] = noted(topics[name], MirrorState.PROMOTING, note)
         return measured, faults
 
@@ -140,6 +153,18 @@ def with_tails(note: PromotedTopic, tails: Sequence[Tail], doubtful_ms: int) -> 
 
 def unaborted(tail: Tail) -> str:
     return "a transaction is still open" if tail.open_count else uncommitted(tail)
+
+
+def _is_outdated(tails: Sequence[Tail], config: LogConfig, timestamp_ms: int) -> bool:
+    """Whether the copy has been behind for half of its retention.
+
+    Retention resumes when the topic opens. It would delete most records of what may be the only
+    copy, before a consumer can read them.
+    """
+    times = [one.complete_timestamp_ms for one in tails if one.start_offset < one.end_offset]
+    if not times or not config.deletes or config.retention_ms is None:
+        return False
+    return timestamp_ms - max(times) > config.retention_ms / 2
 
 
 def _complete_ms(tails: Collection[Tail]) -> int:

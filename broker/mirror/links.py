@@ -11,6 +11,7 @@ from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
 from broker.mirror.definition import changed_link, described, new_link
 from broker.mirror.failover import LEADERS_MS_MAX, unaborted
+from broker.mirror.reversal import UNFINISHED
 from broker.mirror.runner import check_source
 from broker.mirror.source import Source, SourceError
 from broker.mirror.tails import Tails, sentences
@@ -89,6 +90,11 @@ class Links:
                     "only stopped topics are copied anew: name them with --topic",
                 )
             await self._copy_anew(self._context.link(name), stopped, call.is_trial)
+        elif unchecked := [topic for topic, one in stopped.items() if one.reason == UNFINISHED]:
+            # The copier misses extra records here if the source has deleted those offsets.
+            raise ProtocolError(
+                ErrorCode.INVALID_REQUEST, f"topic '{unchecked[0]}' cannot resume: {UNFINISHED}"
+            )
         elif stopped and not call.is_trial:
             resumed = [
                 replace(one, state=MirrorState.MIRRORING, reason="") for one in stopped.values()

@@ -30,7 +30,8 @@ from controller.mirror_commands import check_link
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from controller.state import INTERNAL_TOPICS, ClusterState
 from ottla.client.errors import sentence
-from ottla.client.model import TopicDescription
+from ottla.client.leaders import TopicPartition
+from ottla.client.model import OffsetSpec, TopicDescription
 from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ErrorCode
 from ottla.core.mirror import LinkRequest
@@ -121,6 +122,10 @@ class Reversal:
         self._copies: dict[str, PromotedTopic] = {}
         self._originals: dict[str, TopicDescription] = {}
         """The topics to follow, as the other cluster has them."""
+        self._starts: dict[TopicPartition, int] = {}
+        """In the other cluster."""
+        self._trimmed: dict[str, int] = {}
+        """How many offsets of each topic lie below those starts."""
 
     async def run(self, *, sets_aside: bool, is_trial: bool) -> ReverseReport:
         await self._read_other()
@@ -174,6 +179,8 @@ class Reversal:
             for name, topic in found.found.items()
             if name in self._copies or is_selected(context, link, topic)
         }
+        partitions = [(n, one.index) for n, t in self._originals.items() for one in t.partitions]
+        self._starts = await self._source.offsets(partitions, OffsetSpec.EARLIEST)
 
     def _topics(self, *states: MirrorState) -> dict[str, MirroredTopic]:
         topics = in_state(chosen(self._context.state, self._link.name), *states)
@@ -210,13 +217,20 @@ class Reversal:
         tails, faults = await self._tails.wait(self._link.name, topics, fault_of, LEADERS_MS_MAX)
         refuse(sentences(faults))
         ends: dict[str, list[int]] = {name: [] for name in topics}
-        for _, tail in sorted(tails.items()):
+        self._trimmed.update(dict.fromkeys(topics, 0))
+        for key, tail in sorted(tails.items()):
+            start_offset = min(self._starts.get(key, 0), tail.end_offset)
+            self._trimmed[tail.topic] += max(start_offset - tail.start_offset, 0)
             ends[tail.topic].append(tail.end_offset)
         diverged, taken = {}, {*self._context.state.topic_ids, *self._originals}
         for name, one in topics.items():
             reason = one.reason
             if reason == UNFINISHED:
                 reason = divergence(self._copies.get(name), one.topic_id.hex(), ends[name])
+            starts = (self._starts.get((name, index), 0) for index in itertools.count())
+            # The copier would find this too, but only after it has trimmed the other partitions.
+            if any(0 < end < start for end, start in zip(ends[name], starts, strict=False)):
+                reason = reason or "the other cluster has deleted records that this one lacks"
             if reason:
                 names = (f"{ASIDE_PREFIX}{n}.{name}"[:_NAME_LENGTH_MAX] for n in itertools.count(1))
                 aside_name = next(free for free in names if free not in taken)
@@ -289,11 +303,17 @@ class Reversal:
             if self._link.selects_topic(name) and not name.startswith(ASIDE_PREFIX)
         ]
         note = f"The other cluster lacks {named('topic', own)}. Clients can still write them here."
+        notes, names = [note] if own else [], sorted(continued - diverged.keys())
+        if trimmed := {name: count for name in names if (count := self._trimmed.get(name))}:
+            notes.append(
+                f"The other cluster has deleted the oldest records of {named('topic', [*trimmed])}"
+                f". The reversal deletes them here too: up to {sum(trimmed.values()):,}."
+            )
         return ReverseReport(
-            continued=tuple(sorted(continued - diverged.keys())),
+            continued=tuple(names),
             diverged=(*(from_json(DivergedTopic, one) for one in earlier), *diverged.values()),
             obstacles=tuple(obstacles),
-            notes=(note,) if own else (),
+            notes=tuple(notes),
         )
 
 

@@ -39,7 +39,8 @@ class MirrorService:
         Links(context, Tails(context, self.copier))
         self.reservations = Reservations(context)
         self.runners = Runners(context)
-        switching, late_writes = Switching(context, self.copier, self.runners), LateWrites(context)
+        late_writes = LateWrites(context)
+        switching = Switching(context, self.copier, self.runners, late_writes)
         self._link_tasks += [self.runners.run, switching.run, late_writes.watch]
         self.monitor = Monitor(context, self.copier, self.runners, late_writes)
         self._link_tasks.append(self.monitor.run)

@@ -10,7 +10,7 @@ promoted     with end offsets      it accepts writes              watches the so
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -19,6 +19,7 @@ from controller.state import ClusterState
 from ottla.core.backup import as_json, from_json
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid
 from ottla.core.mirror_switch import PromotedTopic
 from storage.time_slicing import paced
 
@@ -78,6 +79,7 @@ async def store(
     *,
     link: MirrorLink | None = None,
     leader_epoch_min: int = 0,
+    retained: Sequence[Uuid] = (),
 ) -> None:
     """Compare and set. Afterwards this broker's metadata has the change, however slow it is.
 
@@ -86,7 +88,7 @@ async def store(
     if not (changed := [*paced(topics)]) and link is None:
         return
     try:
-        await context.admin.change_topics(changed, leader_epoch_min, link=link)
+        await context.admin.change_topics(changed, leader_epoch_min, link=link, retained=retained)
     except ProtocolError as error:
         if error.code is ErrorCode.INVALID_UPDATE_VERSION:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, error.message) from error

@@ -40,6 +40,7 @@ from storage.time_slicing import Work, run_coroutine
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
     from broker.mirror.copier import Copier
+    from broker.mirror.late_writes import LateWrites
     from broker.mirror.runner import Runners
 
 logger = logging.getLogger(__name__)
@@ -53,9 +54,12 @@ _SWITCH: Final = "switching.switch"
 
 
 class Switching:
-    def __init__(self, context: MirrorContext, copier: Copier, runners: Runners) -> None:
+    def __init__(
+        self, context: MirrorContext, copier: Copier, runners: Runners, late_writes: LateWrites
+    ) -> None:
         self._context = context
         self._runners = runners
+        self._late_writes = late_writes
         self._tails = Tails(context, copier)
         self._locks: dict[str, asyncio.Lock] = {}
         """For each link that this broker runs."""
@@ -101,6 +105,8 @@ class Switching:
 
     async def _switch(self, action: str, request: SwitchRequest, is_trial: bool) -> SwitchReport:
         context, name = self._context, request.name
+        # The report includes topics of earlier switches, which this one does not check.
+        late = [f"At present, {one.cause}." for one in self._late_writes.problems(name)]
         await undo(context, name)
         if self._is_done(request):
             report = SwitchReport(notes=("The switch was made before. Nothing has changed.",))
@@ -109,8 +115,7 @@ class Switching:
                 if action == Action.PROMOTE:
                     report = await self._promote(request, source, is_trial)
                 else:
-                    failover = Failover(context, self._tails, request)
-                    report = await failover.run(source, is_trial=is_trial)
+                    report = await self._fail_over(request, source, is_trial)
             if not is_trial:
                 logger.info("mirror %s, %s: %s", name, action, (*report.obstacles, "done")[0])
         opened = promoted(chosen(context.state, name, request.topics))
@@ -122,7 +127,9 @@ class Switching:
             _, faults = await self._tails.wait(name, names, unwritable, LEADERS_MS_MAX)
             obstacles = [*sentences(faults), *self._denials(names)]
         topics = sorted({*opened, *report.topics}, key=lambda one: one.name)
-        return replace(report, topics=tuple(topics), obstacles=_bounded(obstacles))
+        return SwitchReport(
+            topics=tuple(topics), obstacles=_bounded(obstacles), notes=(*report.notes, *late)
+        )
 
     def _is_done(self, request: SwitchRequest) -> bool:
         topics = chosen(self._context.state, request.name, request.topics).values()
@@ -147,6 +154,15 @@ class Switching:
             obstacles = (f"the checks did not end in time; try again. {remedy}",)
         await undo(context, name)  # it fails if the last command was applied after all
         return SwitchReport(obstacles=obstacles)
+
+    async def _fail_over(
+        self, request: SwitchRequest, source: Source, is_trial: bool
+    ) -> SwitchReport:
+        runner = self._runners.running.get(request.name)
+        skipped = [] if runner is None or request.topics else sorted(runner.skipped)
+        report = await Failover(self._context, self._tails, request).run(source, is_trial=is_trial)
+        note = f"The link has not copied the source's {named('topic', skipped)} at all."
+        return replace(report, notes=(*report.notes, note)) if skipped else report
 
     def _denials(self, names: Collection[str]) -> Iterator[str]:
         """The entry that stopped the producers of a former source outlives the reversal."""

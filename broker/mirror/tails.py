@@ -42,6 +42,7 @@ _READ: Final = "tails.read"
 class Tail:
     topic: str
     index: int
+    start_offset: int
     end_offset: int
     is_committed: bool = True
     has_enough_replicas: bool = True
@@ -166,6 +167,7 @@ def _tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms: int
     tail = Tail(
         topic=partition.topic,
         index=index,
+        start_offset=partition.start_offset,
         end_offset=partition.log_end_offset,
         is_committed=partition.high_watermark == partition.log_end_offset,
         has_enough_replicas=partition.machine.enough_replicas,

@@ -2297,6 +2297,7 @@ class ChangeMirror(_message.Message):
     TOPICS_FIELD_NUMBER: _builtins.int
     LEADER_EPOCH_MIN_FIELD_NUMBER: _builtins.int
     TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    RETAINED_TOPIC_IDS_FIELD_NUMBER: _builtins.int
     leader_epoch_min: _builtins.int
     """For the partitions of topics that are promoted or adopted."""
     timestamp_ms: _builtins.int
@@ -2307,6 +2308,10 @@ class ChangeMirror(_message.Message):
 
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___MirroredTopic]: ...
+    @_builtins.property
+    def retained_topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Those of `topics` that receive retention.ms=-1 with their change."""
+
     def __init__(
         self,
         *,
@@ -2314,10 +2319,11 @@ class ChangeMirror(_message.Message):
         topics: _abc.Iterable[Global___MirroredTopic] | None = ...,
         leader_epoch_min: _builtins.int = ...,
         timestamp_ms: _builtins.int = ...,
+        retained_topic_ids: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["link", b"link"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch_min", b"leader_epoch_min", "link", b"link", "timestamp_ms", b"timestamp_ms", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch_min", b"leader_epoch_min", "link", b"link", "retained_topic_ids", b"retained_topic_ids", "timestamp_ms", b"timestamp_ms", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -132,8 +132,8 @@ def reverse(
 ) -> None:
     """Let the former source follow the promoted cluster. Send this to the former source.
 
-    Its topics become read-only, and no record is deleted. A cluster that has had the link before
-    needs no --from.
+    Its topics become read-only, and lose only the records that the promoted cluster has copied and
+    deleted since. A cluster that has had the link before needs no --from.
 
     Examples:
 
@@ -192,6 +192,7 @@ def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
     yield f"{'Opened' if executed else 'Would open'} {topics} for writes."
     if failed_over := [one for one in report.topics if one.is_failover]:
         yield from _loss_lines(failed_over)
+        yield from _retention_lines(failed_over, executed)
     elif not report.obstacles:
         yield "The source stood still, and every record has arrived."
     if executed and not report.obstacles:
@@ -226,6 +227,16 @@ def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
         if ids := ", ".join(map(str, one.doubtful_producer_ids)):
             yield f"  {one.name}: the last ones of these producers may lack other parts: {ids}"
     yield "A group may read some records again, or be past records whose results are missing."
+
+
+def _retention_lines(topics: Sequence[PromotedTopic], executed: bool) -> Iterator[str]:
+    if retained := [one for one in topics if one.former_retention_ms is not None]:
+        yield (
+            f"These copies are outdated, so the failover {'has set' if executed else 'would set'} "
+            "retention.ms=-1. They grow until you let their old records expire:"
+        )
+    for one in retained:
+        yield f"  ottla config set retention.ms={one.former_retention_ms} --topic {one.name}"
 
 
 def _reverse_lines(report: ReverseReport, executed: bool) -> Iterator[str]:

@@ -46,6 +46,8 @@ class PromotedTopic:
     """The first of them. The source may have committed them, and so may other partitions here."""
     doubtful_producer_ids: tuple[int, ...] = ()
     """The latest producers that ended a transaction here while a partition may have been behind."""
+    former_retention_ms: int | None = None
+    """Set if the failover changes retention.ms to -1, because the copy is outdated."""
 
     @property
     def missing_records(self) -> int:

@@ -104,4 +104,5 @@ def test_a_forgotten_producer_at_the_source_is_reported_also_after_a_restart(mir
     (problem,) = wait_until(lambda: status(target, name).problems)
     assert f"2 records beyond the switch in 1 topic ({name})" in problem
     assert "beyond the switch" in target.ottla("doctor").output
+    assert "2 records beyond the switch" in target.well("mirror", "promote", name).output
     assert values(target, name) == b"abcdefg"

@@ -168,6 +168,24 @@ def test_a_stopped_topic_is_not_promoted_but_fails_over(mirror_pair):
         reverse(mirror_pair, name)
 
 
+def test_a_late_failover_keeps_the_only_copy_until_the_operator_lets_it_expire():
+    with two_clusters(settings={"log.retention.check.interval.ms": "200"}) as pair:
+        settings, target = {"retention.ms": "10000"}, pair.target
+        name = mirrored(pair, **settings)
+        pair.source.kill_all()
+        target.kill_all()
+        target.start_all()
+        ordinary = target.fresh_topic(settings=settings)
+        target.observer.write(ordinary, "younger")
+        wait_until(lambda: not target.observer.records(ordinary).get(0))
+        command = f"config set retention.ms=10000 --topic {name}"
+        assert command in target.well("mirror", "failover", name).output
+        assert command in target.well("mirror", "failover", name).output
+        assert values(target, name) == b"abc"
+        target.well(*command.split())
+        wait_until(lambda: not target.observer.records(name).get(0))
+
+
 def test_a_log_that_is_set_aside_stays_readable_and_nothing_in_it_expires(mirror_pair):
     source, target = mirror_pair.source, mirror_pair.target
     name = mirrored(mirror_pair, **{"retention.ms": "3600000", "ottla.deletion.protection": "true"})

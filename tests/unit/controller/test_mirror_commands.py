@@ -134,6 +134,14 @@ def test_a_promotion_raises_the_leader_epochs_once(cluster):
         assert leader_epochs(cluster) == [20, 20, 31]
 
 
+def test_a_repeated_change_does_not_remove_the_retention_again(cluster):
+    promoted = replace(cluster.state.mirrored_topics[ID], state=PROMOTED)
+    for expected in ("-1", "9"):
+        assert not change(cluster, promoted, retained_topic_ids=[ID])
+        assert cluster.state.configs[TOPIC, "t"] == {"retention.ms": expected, "flush.ms": "7"}
+        assert not alter(cluster, "retention.ms", "9")
+
+
 def test_a_former_runner_cannot_undo_a_promotion(cluster):
     seen = cluster.state.mirrored_topics[ID]
     link = replace(cluster.state.mirror_links["old"], is_promoted=True)

@@ -13,14 +13,17 @@ from broker.mirror.admin import MirrorAdmin, NewMirror
 from broker.mirror.calls import AdminCall
 from broker.mirror.clients import find_clients
 from broker.mirror.context import MirrorContext
-from broker.mirror.late_writes import late_records, read_promotion
+from broker.mirror.late_writes import LateWrites, late_records, read_promotion
+from broker.mirror.links import Links
 from broker.mirror.source import SourceError
+from broker.mirror.tails import Tails
 from controller.commands import apply
 from controller.mirror_state import MirroredTopicRemoved, MirrorLinkRemoved, MirrorState
 from controller.state import FeatureChanged
+from ottla.client.model import OffsetSpec
 from ottla.core.backup import from_json
-from ottla.core.errors import ErrorCode
-from ottla.core.mirror import Link
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import Link, Selection
 from ottla.core.mirror_switch import (
     LinkPromotion,
     OpenTransaction,
@@ -47,6 +50,7 @@ class Broker(MirrorContext):
         self.clock, self.metadata, self.replicas = target.clock, target.metadata, target.replicas
         self.node_id, self.cluster_id, self.has_authorizer = 1, "here", False
         self.audit_topic, self.schemas_topic = "_audit", "_schemas"
+        self.topic_defaults = {}
         self.actions, self._handlers, self.skipped = {}, {}, {}
         self.admin = MirrorAdmin(self, self.metadata)
         self.controller = SimpleNamespace(catch_up=SimpleNamespace(wait=lambda _: asyncio.sleep(0)))
@@ -71,8 +75,9 @@ class Broker(MirrorContext):
     async def final_sync(self, topics):
         return []
 
-    async def offsets(self, partitions, isolation=None):
-        return {key: self.logs[key[1]].end for key in partitions}
+    async def offsets(self, partitions, spec=OffsetSpec.LATEST, isolation=None):
+        bound = "end" if spec is OffsetSpec.LATEST else "start"
+        return {key: getattr(self.logs[key[1]], bound) for key in partitions}
 
     async def read(self, function, *arguments, **options):
         if function in (find_clients, read_promotion):
@@ -83,9 +88,9 @@ class Broker(MirrorContext):
         call = AdminCall(lambda kind: SwitchRequest(name="link"))
         return from_json(SwitchReport, await self.actions[action](call))
 
-    async def reverse(self, *, sets_aside=False):
+    async def reverse(self, *, sets_aside=False, is_trial=False):
         request = ReverseRequest(name="link", bootstrap="source:9092", sets_aside=sets_aside)
-        return await self.actions["reverse"](AdminCall(lambda kind: request))
+        return await self.actions["reverse"](AdminCall(lambda kind: request, is_trial=is_trial))
 
     async def become_former_source(self, *end_offsets):
         self.target.node.tell(MirroredTopicRemoved(TOPIC_ID), MirrorLinkRemoved("link"))
@@ -100,7 +105,7 @@ async def kill():
 
 
 @contextlib.asynccontextmanager
-async def running():
+async def running(settings=None):
     """Two partitions with two records each."""
 
     async def new_mirrors(*arguments):
@@ -109,7 +114,10 @@ async def running():
     logs = [ModelLog(), ModelLog()]
     for log in logs * 2:
         log.write()
-    async with mirroring(*logs, syncs_groups=False) as target, asyncio.TaskGroup() as group:
+    async with (
+        mirroring(*logs, settings=settings, syncs_groups=False) as target,
+        asyncio.TaskGroup() as group,
+    ):
         target.node.tell(FeatureChanged("metadata.version", 28))
         target.node.tell(Cluster(1).state.brokers[1])
         target.set_link(revision=1)
@@ -120,7 +128,9 @@ async def running():
             call=broker.read,
             close=target.source.close,
         )
-        served = switching.Switching(broker, target.copier, SimpleNamespace(of=lambda _: broker))
+        runners = SimpleNamespace(of=lambda _: broker, running={"link": broker})
+        served = switching.Switching(broker, target.copier, runners, LateWrites(broker))
+        Links(broker, Tails(broker, target.copier))
         tasks = [group.create_task(served.run("link")), group.create_task(target.wait(3_600))]
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(switching, "Source", lambda link: source)
@@ -218,6 +228,72 @@ async def test_a_failover_ends_by_itself_when_a_missing_leader_returns():
         target.elect()
         await asyncio.sleep(2)
         assert target.mirrored.state is MirrorState.PROMOTED
+
+
+@pytest.mark.parametrize(
+    ("policy", "outage_seconds", "is_retained"),
+    [("delete", 1, False), ("delete", 12, True), ("compact", 12, False)],
+)
+@on_virtual_time
+async def test_only_an_outdated_copy_loses_its_retention(policy, outage_seconds, is_retained):
+    async with running({"retention.ms": "20000", "cleanup.policy": policy}) as (broker, target):
+        await asyncio.sleep(15)
+        target.source.is_down, broker.hooks[4] = True, kill
+        await asyncio.sleep(outage_seconds)
+        with pytest.raises(Killed):
+            await broker.switch("failover")
+        (topic,) = (await broker.switch("failover")).topics
+        found = topic.former_retention_ms, target.partition().log.config.retention_ms
+        assert found == ((20_000, None) if is_retained else (None, 20_000))
+
+
+@on_virtual_time
+async def test_a_failover_names_the_topics_that_have_no_copy():
+    async with running() as (broker, _):
+        broker.skipped["orders"] = "the link's user lacks a right"
+        assert (
+            "not copied the source's 1 topic (orders)" in (await broker.switch("failover")).notes[0]
+        )
+
+
+@on_virtual_time
+async def test_a_reversal_announces_the_records_that_it_deletes():
+    async with running() as (broker, target):
+        await broker.become_former_source(2, 2)
+        assert not (await broker.reverse(is_trial=True)).notes
+        broker.logs[0].start = 1
+        for is_trial in (True, False):
+            assert len(target.records()) == 2
+            (note,) = (await broker.reverse(is_trial=is_trial)).notes
+            assert "deletes them here too: up to 1." in note
+
+
+@pytest.mark.parametrize("sets_aside", [False, True])
+@on_virtual_time
+async def test_a_topic_that_cannot_continue_is_not_trimmed_by_the_attempt(sets_aside):
+    async with running() as (broker, _):
+        await broker.become_former_source(2, 2)
+        broker.logs[1].write()
+        broker.logs[0].start, broker.logs[1].start = 2, 3
+        report = await broker.reverse(sets_aside=sets_aside)
+        assert (len(report.diverged), report.notes) == (1, ())
+        await asyncio.sleep(2)
+        assert broker.replicas.partition(broker.state.topics[TOPIC_ID].name, 0).start_offset == 0
+        assert bool(broker.state.mirror_links) == sets_aside
+
+
+@on_virtual_time
+async def test_resuming_does_not_skip_the_checks_of_an_interrupted_reversal():
+    async with running() as (broker, target):
+        await broker.become_former_source(1, 2)
+        broker.logs[0].start, broker.hooks[2] = 2, kill
+        with pytest.raises(Killed):
+            await broker.reverse(sets_aside=True)
+        wanted = Selection(name="link", topics=("topic",))
+        with pytest.raises(ProtocolError, match="repeat 'ottla mirror reverse'"):
+            await broker.actions["resume"](AdminCall(lambda kind: wanted))
+        await asyncio.sleep(2)
+        assert len(target.records()) == 2
 
 
 @pytest.mark.parametrize("has_diverged", [False, True])
