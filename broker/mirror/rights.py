@@ -7,6 +7,7 @@ The link stores a digest of each entry that it has added, so it never removes th
     denies something to an administrator here     left out
     denies Write to everybody                     left out: it stops the source for the switch
     its pattern covers a topic of this cluster    one entry for each mirrored topic that it covers
+    a denial that limits a copied pattern         copied within that pattern, even if not selected
     covers a promoted topic                       neither added nor removed
     on groups, transactional ids or subjects      followed until the first topic is promoted
 """
@@ -98,8 +99,11 @@ def plan_rights(link: MirrorLink, acls: Iterable[Acl], target: Target, notes: No
         and one.operation in (Operation.ALTER, Operation.ALL)
     } - {EVERYONE}
     wanted: set[Acl] = set()
+    denials: set[Acl] = set()
     for acl in acls:
         is_denial = acl.permission is AclPermission.DENY
+        if is_denial and not _stops_all_writes(acl) and acl.principal not in administrators:
+            denials.add(acl)
         if acl.resource is ResourceType.CLUSTER:
             if acl.principal != f"User:{link.security.user}":
                 notes.add("Rights on the cluster itself are not copied: {}.", acl.principal)
@@ -111,18 +115,21 @@ def plan_rights(link: MirrorLink, acls: Iterable[Acl], target: Target, notes: No
             notes.add("Denials to this cluster's administrators are not copied: {}.", acl.principal)
         else:
             wanted.update(_fitted(acl, target, notes))
-        if len(wanted) > ENTRIES_MAX:
-            raise ProtocolError(
-                ErrorCode.POLICY_VIOLATION,
-                f"a link copies at most {ENTRIES_MAX:,} entries; use --no-rights, and copy them "
-                "with 'ottla export' and 'ottla apply'",
-            )
+        _check_count(wanted)
+    patterns = _allowing_patterns(wanted)
+    for denial in denials - wanted:
+        wanted.update(_within(denial, patterns))
+        _check_count(wanted)
     digests = set(link.notes.get(COPIED, "").split())
     copied = {one for one in target.acls if _digest(one) in digests}
     if link.generation:  # this cluster was the source, so it has the originals
         copied |= {one for one in wanted & target.acls if one.principal not in administrators}
     added, removed = wanted - target.acls, copied - wanted
     frozen = set(filter(target.is_frozen, added | removed))
+    revoked = _allowing_patterns(removed & frozen)
+    frozen.update(
+        one for one in removed if one.permission is AclPermission.DENY and _within(one, revoked)
+    )
     for principal in sorted({one.principal for one in frozen}):
         notes.add(
             "These rights differ from the source's, and stay after a promotion: {}.", principal
@@ -133,6 +140,36 @@ def plan_rights(link: MirrorLink, acls: Iterable[Acl], target: Target, notes: No
         copied=" ".join(sorted(map(_digest, copied | added - frozen))),
         principals={one.principal for one in wanted},
     )
+
+
+def _check_count(wanted: Collection[Acl]) -> None:
+    if len(wanted) > ENTRIES_MAX:
+        raise ProtocolError(
+            ErrorCode.POLICY_VIOLATION,
+            f"a link copies at most {ENTRIES_MAX:,} entries; use --no-rights, and copy them "
+            "with 'ottla export' and 'ottla apply'",
+        )
+
+
+def _allowing_patterns(acls: Iterable[Acl]) -> set[tuple[ResourceType, str]]:
+    return {
+        (one.resource, prefix)
+        for one in acls
+        if one.permission is AclPermission.ALLOW and (prefix := _prefix(one)) is not None
+    }
+
+
+def _within(denial: Acl, patterns: Collection[tuple[ResourceType, str]]) -> list[Acl]:
+    """The parts of a denial that the patterns cover. Principals may overlap through groups."""
+    own = _prefix(denial)
+    name = denial.name if own is None else own
+    if any((denial.resource, name[:length]) in patterns for length in range(len(name) + 1)):
+        return [denial]
+    return [
+        replace(denial, pattern=PatternType.PREFIXED, name=prefix)
+        for resource, prefix in (() if own is None else patterns)
+        if resource is denial.resource and prefix.startswith(name)
+    ]
 
 
 async def sync_rights(

@@ -89,3 +89,24 @@ def test_too_many_entries_are_refused_as_a_whole(monkeypatch) -> None:
     monkeypatch.setattr(rights, "ENTRIES_MAX", 2)
     with pytest.raises(ProtocolError, match="--no-rights"):
         Mirror(others=["c"]).sync("allow ann read topic *")
+
+
+@pytest.mark.parametrize("kind", ["topic", "group"])
+def test_a_copied_pattern_keeps_its_denials_on_excluded_names(kind) -> None:
+    kept = (f"allow ann read {kind} a*", f"deny ann read {kind} a9")
+    mirror = Mirror(excluded_topics=("?9",), excluded_groups=("?9",))
+    assert mirror.sync(*kept, f"deny ann read {kind} c9") == entries(*kept)
+
+
+def test_a_narrowed_denial_covers_the_future_topics_of_a_copied_pattern() -> None:
+    copied = Mirror(others=["c"]).sync("allow * read topic b*", "deny bob read topic *")
+    denials = [f"deny bob read topic {name}" for name in ("a1", "a2", "b", "b*")]
+    assert copied == entries("allow * read topic b*", *denials)
+
+
+def test_a_denial_stays_with_the_revoked_pattern_that_a_promotion_keeps() -> None:
+    kept = ("allow ann read topic a*", "deny ann read topic a2")
+    mirror = Mirror()
+    mirror.sync(*kept, "deny ann read topic b")
+    mirror.target = replace(mirror.target, mirrored=["a2", "b"], promoted=["a1"])
+    assert mirror.sync() == entries(*kept)
