@@ -90,8 +90,10 @@ def _groups(cluster: Cluster, topics: Collection[str]) -> Iterator[SourceClient]
                 continue
             try:
                 group = describe_at(_KnownCoordinator(cluster, one.group_id, connection))
-            except (ProtocolError, DecodeError):  # it is forbidden, gone or not a consumer's
-                continue
+            except (ProtocolError, DecodeError) as error:
+                if isinstance(error, ProtocolError) and error.retriable:
+                    raise
+                continue  # it is forbidden, gone or not a consumer's
             read = {name for member in group.members for name, _ in member.partitions}
             used = sorted(name for name in read if name in topics)
             # During a rebalance, the members have no partitions.

@@ -1,7 +1,7 @@
 """Copies the offsets of a source's groups to their coordinators in this cluster.
 
-The runner sends all offsets in each round, and keeps no state. A coordinator writes only those that
-have changed, and protects what its own clients have committed
+The runner sends all offsets in each round, or every REPEAT_MS if none moves. A coordinator writes
+only those that have changed, and protects what its own clients have committed
 (broker/coordinators/groups/mirrored_offsets.py).
 """
 
@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 from broker.mirror.source import Source
-from broker.mirror.source_groups import read_groups
+from broker.mirror.source_groups import SourceGroups, read_groups
 from broker.mirror.topics import is_recreated, mirroring
 from broker.replication.remote_ends import PARTITIONS_MAX
 from broker.shares.state.interfaces import ShareKey, ShareState
-from controller.mirror_state import MirrorLink
+from controller.mirror_state import MirroredTopic, MirrorLink
 from ottla.client.errors import sentence
 from ottla.client.leaders import TopicPartition
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -34,6 +34,7 @@ OFFSETS_PER_CALL: Final = 500
 GROUPS_PER_CALL: Final = 50
 METADATA_LENGTH_PER_CALL: Final = 64 * 1024
 STORE_SECONDS_MAX: Final = 8.0
+REPEAT_MS: Final = 10_000
 _STORE: Final = "groups.store"
 _CONFIRM: Final = "groups.confirm"
 
@@ -53,6 +54,11 @@ class CopiedGroups:
     kept: set[str] = field(default_factory=set)
     """The groups that consume here, and whose offsets differ from the source's."""
     faults: list[str] = field(default_factory=list)
+    topics: dict[str, MirroredTopic] = field(default_factory=dict)
+    """Those in which all offsets are stored."""
+    found: SourceGroups | None = None
+    idle_until_ms: int | None = None
+    """Until then, a round that finds the same has nothing to do."""
 
 
 class GroupCopier:
@@ -64,7 +70,12 @@ class GroupCopier:
         context.serve(_CONFIRM, self._confirm)
 
     async def copy(
-        self, link: MirrorLink, source: Source, drained: Collection[str] | None = None
+        self,
+        link: MirrorLink,
+        source: Source,
+        drained: Collection[str] | None = None,
+        *,
+        previous: CopiedGroups | None = None,
     ) -> CopiedGroups:
         """Copy the offsets in all topics, or exactly those in topics that have all their records.
 
@@ -75,13 +86,15 @@ class GroupCopier:
         names = copies.keys() & (copies if drained is None else drained)
         if not names:
             return CopiedGroups()
+        if previous is not None and await self._is_unchanged(link, source, previous, copies):
+            return previous
         found = await source.call(
             read_groups, link.selects_group, names.__contains__, require_stable=is_final
         )
         # Afterwards, so that no offset of a recreated topic reaches the copy of the former one.
         listed = (await source.topics(names)).found
         valid = {one for one in names & listed.keys() if not is_recreated(copies[one], listed[one])}
-        result = CopiedGroups(faults=found.faults)
+        result = CopiedGroups(faults=[*found.faults], found=found)
         if is_final:
             result.faults += [f"the source does not report topic '{one}'" for one in names - valid]
         partitions = {
@@ -94,6 +107,7 @@ class GroupCopier:
         if ends:
             await context.groups.topic.ensure()
         by_broker: dict[int | None, list[GroupCopy]] = defaultdict(list)
+        is_idle = previous is not None and previous.found == found
         for group_id, commits in paced(found.offsets.items()):
             for (name, _), (offset, _) in paced(commits.items()):
                 result.sums[group_id, name] += offset
@@ -102,13 +116,32 @@ class GroupCopier:
                 for key, commit in paced(commits.items())
                 if key in ends
             ]
+            is_idle &= all(one.offset <= one.end_offset for one in offsets)
             if offsets and (owner := context.groups.partition_of(group_id)) is not None:
                 group = GroupCopy(group_id, group_id in found.shares, offsets)
                 by_broker[owner.leader_id].append(group)
         await asyncio.gather(*(self._send(link, *one, result) for one in by_broker.items()))
         if not result.faults and not is_final:
-            await self._send_confirmation(valid - {name for name, _ in partitions - ends.keys()})
+            complete = valid - {name for name, _ in partitions - ends.keys()}
+            result.topics = {name: copies[name] for name in complete}
+            if is_idle and not result.kept:
+                result.idle_until_ms = context.clock.now_ms() + REPEAT_MS
+            await self._send_confirmation(complete)
         return result
+
+    async def _is_unchanged(
+        self,
+        link: MirrorLink,
+        source: Source,
+        previous: CopiedGroups,
+        copies: Mapping[str, MirroredTopic],
+    ) -> bool:
+        until_ms = previous.idle_until_ms
+        if until_ms is None or self._context.clock.now_ms() >= until_ms:
+            return False
+        return previous.topics == copies and previous.found == await source.call(
+            read_groups, link.selects_group, copies.__contains__, checks_coordinators=False
+        )
 
     async def _ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
         """The high watermarks of the copies whose leaders respond."""

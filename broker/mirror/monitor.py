@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -59,16 +58,22 @@ class Monitor:
     async def run(self, name: str) -> None:
         """Runs until cancelled."""
         clock = self._context.clock
-        sound_ms = clock.now_ms()
+        sound_ms = run_ms = clock.now_ms()
         try:
             while True:
-                with contextlib.suppress(ProtocolError):  # the link starts or ends
+                is_lasting = clock.now_ms() - sound_ms > DOUBT_MS_MAX
+                try:
                     found = self.latest[name] = await run_coroutine(self._collect(name))
                     if not (found.problems or status.doubtful_topics(found)):
                         sound_ms = clock.now_ms()
-                    is_lasting = clock.now_ms() - sound_ms > DOUBT_MS_MAX
+                    if not found.is_syncing:
+                        run_ms = clock.now_ms()
                     error = self._runners.of(name).error
                     self._problems[name] = [*status.problems_of(found, error, is_lasting)]
+                except ProtocolError:  # the link starts or ends, or its runner has failed
+                    self.latest.pop(name, None)
+                    if clock.now_ms() - run_ms > DOUBT_MS_MAX:
+                        self._problems[name] = [status.not_running(name)]
                 await asyncio.sleep(INTERVAL_MS / 1000)
         finally:
             self.latest.pop(name, None)
@@ -140,6 +145,7 @@ class Monitor:
                 *(f"cannot copy {named('topic', some)}: {why}" for why, some in skipped.items()),
             ),
             notes=tuple(runner.notes),
+            is_syncing=runner.is_syncing,
         )
 
     async def _of_leader(self, name: str) -> list[TopicStatus]:

@@ -18,7 +18,7 @@ from broker.mirror.clients import Movements, find_clients
 from broker.mirror.groups import CopiedGroups, GroupCopier
 from broker.mirror.rights import sync_rights
 from broker.mirror.source import Source, SourceError, lacks_right, read_topics
-from broker.mirror.source_groups import read_groups
+from broker.mirror.source_groups import note_hidden_groups, read_groups
 from broker.mirror.topics import TopicPlan, TopicSync, mirroring, unreadable
 from controller.mirror_state import MirrorLink
 from ottla.client.cluster import Cluster
@@ -42,6 +42,7 @@ REST_MS_MAX: Final = 30_000
 """After two long rounds the runner rests REST_FACTOR times as long, up to this limit."""
 CHECK_SECONDS_MAX: Final = 20.0
 CLIENTS_SECONDS_MAX: Final = 3.0
+CLIENTS_AGE_MS_MAX: Final = 30_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +80,7 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
         notes.append("The source has no topic on which the link's user has the right Describe.")
     notes += plan.notes.sentences()
     if link.syncs_groups:
+        notes += await source.call(note_hidden_groups)
         with contextlib.suppress(TimeoutError), contextlib.closing(Source(link)) as own:
             async with asyncio.timeout(CLIENTS_SECONDS_MAX):  # a source may have many groups
                 groups = await own.call(read_groups, link.selects_group, lambda topic: False)
@@ -141,11 +143,11 @@ class LinkRunner:
         self._rights_notes = Notes()
         self._faults: dict[str, str] = {}
         self.groups = CopiedGroups()
-        self.groups_timestamp_ms: int | None = None
-        """The start of the latest round that copied all offsets."""
+        self._has_listed = False
         self._ends: Movements[TopicPartition] = Movements()
         self._commits: Movements[tuple[str, str]] = Movements()
         self._clients: tuple[SourceClient, ...] | None = None
+        self._clients_ms = 0
         self._search: asyncio.Task[None] | None = None
 
     @property
@@ -158,6 +160,15 @@ class LinkRunner:
         if self.error is not None:
             return [self.error]
         return [f"{part} are not copied: {fault}" for part, fault in sorted(self._faults.items())]
+
+    @property
+    def is_syncing(self) -> bool:
+        """Whether the first round of topics and rights, or a topic's group offsets, are to come."""
+        link, copies = self._context.link(self._name), mirroring(self._context, self._name)
+        if link.is_paused or link.is_promoted:
+            return False
+        awaited = copies.keys() - self.groups.topics.keys() - self.topic_errors.keys()
+        return not self._has_listed or (link.syncs_groups and bool(awaited))
 
     @property
     def skipped(self) -> dict[str, str]:
@@ -199,22 +210,25 @@ class LinkRunner:
         if self._partition_counts(topics) != before:
             faults.append("a topic has just changed at the source; try again")
         groups, link = CopiedGroups(), self._context.link(self._name)
+        notes = self._rights_notes.sentences()
         if link.syncs_groups and topics and not faults:
             async with self._groups_lock:
+                notes = [*notes, *await self._source("groups").call(note_hidden_groups)]
                 groups = await run_coroutine(
                     self._copier.copy(link, self._source("groups"), topics)
                 )
             faults += [f"group offsets are not copied: {fault}" for fault in groups.faults]
         if faults:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, faults[0])
-        return [*self._rights_notes.sentences(), *_kept(groups)]
+        return [*notes, *_kept(groups)]
 
     async def clients(self) -> tuple[SourceClient, ...] | None:
-        """None: unknown. If the search takes long, the result is that of the previous one."""
+        """None: unknown. If the search takes long, the result is that of a recent one."""
         if self._search is None or self._search.done():
             self._search = asyncio.create_task(self._find_clients())
         await asyncio.wait([self._search], timeout=0 if self.error else CLIENTS_SECONDS_MAX)
-        return None if self.error else self._clients
+        is_old = self._context.clock.now_ms() - self._clients_ms > CLIENTS_AGE_MS_MAX
+        return None if self.error or is_old else self._clients
 
     async def _repeat(
         self, step: Callable[[], Coroutine[Any, Any, None]], interval_ms: int
@@ -224,7 +238,8 @@ class LinkRunner:
             started_ms = context.clock.now_ms()
             if link.is_paused or link.is_promoted:
                 self._faults.clear()
-                self._plan = TopicPlan()
+                self._plan, self._has_listed = TopicPlan(), False
+                self.groups.topics = {}
             else:
                 with contextlib.suppress(ProtocolError):  # the step has reported it
                     await run_coroutine(step())
@@ -248,20 +263,21 @@ class LinkRunner:
                 self._rights_notes = (
                     await sync_rights(self._context, link, source) if link.syncs_rights else Notes()
                 )
+            self._has_listed = True
 
     async def _sync_groups(self) -> None:
         async with self._groups_lock:
             link, clock = self._context.link(self._name), self._context.clock
-            timestamp_ms = clock.timestamp_ms()
             with self._reported("group offsets"):
                 if not link.syncs_groups:
                     self.groups = CopiedGroups()
                     return
-                self.groups = await self._copier.copy(link, self._source("groups"))
+                self.groups = await self._copier.copy(
+                    link, self._source("groups"), previous=self.groups
+                )
                 self._commits.note(self.groups.sums, clock.now_ms())
                 if self.groups.faults:
                     raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, self.groups.faults[0])
-            self.groups_timestamp_ms = timestamp_ms
 
     async def _watch_ends(self) -> None:
         names = self._topic_names()
@@ -285,6 +301,7 @@ class LinkRunner:
                 committed=self._commits.recent(clock.now_ms()),
                 timestamp_ms=clock.timestamp_ms(),
             )
+            self._clients_ms = clock.now_ms()
         except ProtocolError:
             self._clients = None
 

@@ -12,12 +12,20 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from broker.mirror.source import lacks_right, read_topics
+from ottla.client.acls import describe_acls
 from ottla.client.cluster import Cluster
 from ottla.client.connection import Connection, Pending
-from ottla.client.errors import ClientError, check_code, protocol_error, sentence
+from ottla.client.errors import (
+    ClientError,
+    UnsupportedApiError,
+    check_code,
+    protocol_error,
+    sentence,
+)
 from ottla.client.leaders import TopicPartition
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.client.offsets import list_offsets
+from ottla.core.acls import AclFilter, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_share_group_offsets_request import (
@@ -51,10 +59,10 @@ class SourceGroups:
 
 
 def list_groups(
-    cluster: Cluster, faults: list[str]
+    cluster: Cluster, faults: list[str], *, checks_coordinators: bool = True
 ) -> Iterator[tuple[Connection, list[ListedGroup]]]:
-    """Yield each coordinator with its groups."""
-    before = _coordinators(cluster)
+    """Yield each coordinator with its groups. The check may have to list all topics."""
+    before = _coordinators(cluster) if checks_coordinators else []
     for broker_id in sorted(cluster.brokers):
         try:
             connection = cluster.connection(broker_id)
@@ -65,7 +73,7 @@ def list_groups(
         else:
             yield connection, listed.groups
     # No broker lists a group that has no coordinator, and one that moves can escape both lists.
-    if None in before or before != _coordinators(cluster):
+    if None in before or (before and before != _coordinators(cluster)):
         faults.append("some groups of the source have no coordinator at the moment")
 
 
@@ -75,10 +83,13 @@ def read_groups(
     has_topic: Callable[[str], bool] = lambda name: True,
     *,
     require_stable: bool = False,
+    checks_coordinators: bool = True,
 ) -> SourceGroups:
     """With `require_stable`, an offset that an open transaction may change is a fault."""
     found = SourceGroups()
-    for connection, listed in list_groups(cluster, found.faults):
+    for connection, listed in list_groups(
+        cluster, found.faults, checks_coordinators=checks_coordinators
+    ):
         wanted = [one for one in listed if is_wanted(one.group_id)]
         found.shares.update(one.group_id for one in wanted if one.protocol_type == "share")
         try:
@@ -97,6 +108,19 @@ def read_groups(
             connection.close()
             found.faults.append(f"at the source, {sentence(error)}")
     return found
+
+
+def note_hidden_groups(cluster: Cluster) -> list[str]:
+    """Without Describe on the cluster, ListGroups omits forbidden groups and reports no error."""
+    try:
+        describe_acls(cluster, AclFilter(ResourceType.CLUSTER))  # it needs the same right
+    except UnsupportedApiError:
+        pass
+    except ProtocolError as error:
+        if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+            reason = lacks_right("Describe", "the cluster")
+            return [f"Groups may be hidden, and their offsets missing here: {reason}."]
+    return []
 
 
 def _coordinators(cluster: Cluster) -> list[int | None]:

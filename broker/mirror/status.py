@@ -99,6 +99,7 @@ def shown_to(call: AdminCall, status: LinkStatus) -> LinkStatus:
     return LinkStatus(
         link=status.link,
         topics=topics,
+        is_syncing=status.is_syncing,
         problems=("the link has a problem",) if status.problems else (),
         notes=("Details and clients need the right Describe on all topics and groups.",),
     )
@@ -131,6 +132,11 @@ def problems_of(
     else:
         return
     yield Problem(ProblemKind.MIRROR_BEHIND, f"the mirror '{name}' {cause}", remedy)
+
+
+def not_running(name: str) -> Problem:
+    cause = f"the mirror '{name}' follows no new topics, group offsets or rights"
+    return Problem(ProblemKind.MIRROR_BEHIND, cause, "this broker's log has the error")
 
 
 def doubtful_topics(status: LinkStatus) -> list[str]:

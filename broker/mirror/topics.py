@@ -233,6 +233,13 @@ class TopicSync:
         for some in (schemas, [one for one in plan.new if one not in schemas]):
             for name, error in (await admin.create_topics(link.name, some)).items():
                 plan.skipped[name] = sentence(error)
+        if plan.followed:  # the settings of a recreated topic could delete the former one's records
+            latest = (await source.topics(plan.followed)).found
+            plan.followed = {
+                name: one
+                for name, one in plan.followed.items()
+                if name in latest and latest[name].topic_id == listed.found[name].topic_id
+            }
         refused = await admin.follow([*plan.followed.values()])
         for name, one in plan.followed.items():
             if one.topic_id in refused:

@@ -16,7 +16,7 @@ from broker.coordinators.groups.requests import FetchRequest as OffsetsRequest
 from broker.mirror import topics
 from broker.mirror.monitor import no_such_topic
 from broker.mirror.source import Source, SourceError
-from broker.mirror.source_groups import read_groups
+from broker.mirror.source_groups import note_hidden_groups, read_groups
 from broker.mirror.verify_records import compare_records
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.state import TOPIC
@@ -37,6 +37,7 @@ CALLS_MAX: Final = 2
 CALL_SECONDS_MAX: Final = 90.0
 GROUP_ROUND_SECONDS: Final = 2.0
 """The link usually copies a commit within this time."""
+_GROUPS: Final = "verify.groups"
 _OFFSETS: Final = "verify.offsets"
 
 
@@ -46,6 +47,7 @@ class Verifier:
         self._calls = asyncio.Semaphore(CALLS_MAX)
         context.actions[Action.VERIFY] = lambda call: run_coroutine(self._compare(call))
         context.actions[Action.VERIFY_RECORDS] = self._compare_records
+        context.serve(_GROUPS, self._groups)
         context.serve(_OFFSETS, self._of_group)
 
     @contextlib.asynccontextmanager
@@ -115,13 +117,22 @@ class Verifier:
         )
 
     async def _compare_lists(self, link: MirrorLink, source: Source) -> Comparison:
-        theirs, state = (await source.topics()).found, self._context.state
+        found = await topics.TopicSync(self._context).list_topics(link, source)
+        state = self._context.state
+        selected = {
+            name
+            for name, topic in paced(found.found.items())
+            if topics.is_selected(self._context, link, topic)
+        } | {
+            name
+            for name, code in found.errors.items()
+            if link.selects_topic(name) and code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        }
         copies = {state.topics[one.topic_id].name for one in state.topics_of_link(link.name)}
         return Comparison(
             differences=tuple(
                 f"{name}: the link selects it, but has no copy"
-                for name in paced(sorted(theirs.keys() - copies))
-                if topics.is_selected(self._context, link, theirs[name])
+                for name in sorted(selected - copies)
             )
         )
 
@@ -175,11 +186,21 @@ class Verifier:
                     f"{topic}-{index}: the offset of group '{group_id}' is {there} at the source, "
                     f"and {'missing' if here is None else here} here"
                 )
-        note = f"These groups are consuming, so their offsets move: {listed(sorted(moving))}."
+        notes = await source.call(note_hidden_groups)
+        if moving:
+            notes.append(
+                f"These groups are consuming, so their offsets move: {listed(sorted(moving))}."
+            )
+        copies = names - promoted
+        if extra := {group_id for group_id, name, _ in ours.keys() - theirs if name in copies}:
+            notes.append(
+                f"These groups have offsets that the source lacks: {listed(sorted(extra))}. If "
+                "you deleted a group there to read its topics again, delete it here too."
+            )
         return Comparison(
             equal_group_offsets=equal,
             differences=tuple(differences.values()),
-            notes=(note,) if moving else (),
+            notes=tuple(notes),
         )
 
     async def _both_sides(
@@ -196,15 +217,23 @@ class Verifier:
         for group_id, commits in found.offsets.items():
             for key in paced(commits.keys() & ends.keys()):
                 theirs[group_id, key[0], key[1]] = min(commits[key][0], ends[key])
+        are_shares: dict[str, bool] = {}
+        for broker_id in [i for i, broker in context.state.brokers.items() if broker.active]:
+            are_shares |= await context.call(broker_id, _GROUPS)
+        are_shares |= {group_id: group_id in found.shares for group_id in found.offsets}
+        for group_id in filter(link.selects_group, are_shares):
             if (owner := context.groups.partition_of(group_id)) is None:
                 continue
             if owner.leader_id is None:
                 raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "a coordinator is down")
-            rows = await context.call(
-                owner.leader_id, _OFFSETS, (group_id, group_id in found.shares)
-            )
+            rows = await context.call(owner.leader_id, _OFFSETS, (group_id, are_shares[group_id]))
             ours |= {(group_id, topic, index): offset for topic, index, offset in rows}
         return theirs, ours
+
+    async def _groups(self, _: Any) -> dict[str, bool]:
+        """Whether each group of this coordinator is a share group."""
+        groups = await self._context.groups.list_groups()
+        return {one.group_id: one.protocol_type == "share" for one in groups}
 
     async def _of_group(self, arguments: Any) -> list[tuple[str, int, int]]:
         """On the group's coordinator."""

@@ -229,7 +229,7 @@ def status(
     """Show the lag, the stopped topics, and the clients that still use the source.
 
     The exit code is 0 if the copy has caught up, and 1 if a topic is stopped or the link fails. It
-    is 3 if the lag is above --max-lag or unknown.
+    is 3 if the lag is above --max-lag or unknown, or if group offsets or settings are behind.
     """
     if watch and wait:
         raise typer.BadParameter("--watch and --wait exclude each other")
@@ -397,7 +397,11 @@ def _wait(
         while True:
             found = read()
             behind = [one for one in found if one.has_failed or not one.has_caught_up(lag_ms_max)]
-            if any(one.topics and not one.has_caught_up(lag_ms_max) for one in behind):
+            if any(
+                (one.topics and not one.has_records(lag_ms_max))
+                or (one.is_syncing and not one.has_failed)
+                for one in behind
+            ):
                 lagged = time.monotonic()
             if (
                 not behind

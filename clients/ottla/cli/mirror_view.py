@@ -73,6 +73,8 @@ def print_statuses(found: Sequence[LinkStatus], rows_max: int | None = None) -> 
         _print_rows(columns, [_row(one, link) for one in topics], rows_max)
         if link.is_paused:
             suggest(f"The link is paused. 'ottla mirror resume {link.name}' continues it.")
+        if status.is_syncing and not status.obstacles:
+            suggest("The link is still copying topics, rights or group offsets.")
         for sentence in status.obstacles[:rows_max]:
             suggest(visible(f"problem: {sentence}"))
         for sentence in status.notes[:rows_max]:

@@ -173,6 +173,8 @@ class LinkStatus:
     """Sentences about what fails for the whole link, each with its remedy."""
     notes: tuple[str, ...] = ()
     """Sentences about what the link leaves out."""
+    is_syncing: bool = False
+    """Topics, rights or group offsets have yet to arrive, as after a start or with a new topic."""
 
     @property
     def copies(self) -> list[TopicStatus]:
@@ -215,6 +217,11 @@ class LinkStatus:
         return bool(self.problems) or any(one.state == STOPPED for one in self.topics)
 
     def has_caught_up(self, lag_ms_max: int) -> bool:
+        """A topic with a reason may lack partitions or settings, which its lag does not show."""
+        is_following = not self.is_syncing and not any(one.reason for one in self.copies)
+        return is_following and self.has_records(lag_ms_max)
+
+    def has_records(self, lag_ms_max: int) -> bool:
         """Also true if all topics are promoted. A link without topics has copied nothing."""
         if not self.copies:
             return bool(self.topics)

@@ -201,3 +201,14 @@ def test_the_registry_only_reads_until_the_promotion(pair, here):
     second = old.register_schema("c", Schema('"long"', "AVRO"))
     here.promote_mirror("schemas")
     assert new.register_schema("b", Schema('"int"', "AVRO")) > second
+
+
+def test_offsets_precede_a_good_status_and_verify_names_a_deleted_group(pair, there, here):
+    topic = filled(pair, "reset", partitions=1)
+    there.set_offsets("reset", {(topic, 0): 7})
+    link(pair, "reset")
+    wait_until(lambda: here.mirror_status("reset").has_caught_up(0))
+    assert here.committed_offsets("reset").keys() == {(topic, 0)}
+    assert here.verify_mirror("reset").notes == []
+    there.delete_groups(["reset"])
+    assert "that the source lacks: reset." in str(here.verify_mirror("reset").notes)

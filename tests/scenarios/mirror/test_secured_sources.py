@@ -140,3 +140,17 @@ def test_rights_follow_across_a_restart_until_the_promotion(source, target, ther
     target.restart(1)  # a runner begins with a round
     wait_until(lambda: here.mirror_status("shop").clients is not None)
     assert rights() == entries(write, own, "allow ann read group shop")
+
+
+def test_what_the_source_hides_does_not_pass_silently(source, there, here):
+    for name in ("blind", "blind-2"):
+        there.create_topic(name)
+    there.set_offsets("blind", {("blind", 0): 0})
+    grant(there, "allow blind all topic blind")
+    link = replace(request(source, "blind"), topics=("blind", "blind-2"), syncs_rights=False)
+    plan = here.create_mirror(link)
+    wait_until(lambda: here.mirror_status("blind").has_caught_up(0))
+    found = here.verify_mirror("blind", wait_seconds=0)
+    assert found.differences == ["blind-2: the link selects it, but has no copy"]
+    for result in (plan, found, here.promote_mirror("blind", ["blind"])):
+        assert "Groups may be hidden" in str(result.notes)

@@ -1,5 +1,6 @@
 """What an operator sees of a link: status, verify, the doctor, metrics and the console."""
 
+import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from urllib.request import urlopen
@@ -9,7 +10,8 @@ import pytest
 
 from ottla.cli.main import run
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
-from tests.support.mirror.pair import Side, two_clusters
+from tests.support.mirror.entries import entries
+from tests.support.mirror.pair import Pair, Side, two_clusters
 from tests.support.waiting import wait_until
 
 GROUP = "<b>[red]\x1b[2J"
@@ -149,3 +151,43 @@ def test_a_busy_secure_source_is_verified_with_the_rights_that_the_manual_names(
         failed = target.ottla("mirror", "status")
         assert failed.code == 1
         assert f"The lag of 1 topic ({topic}) is unknown" in failed.output
+
+
+def test_a_link_from_a_named_cluster_changes_only_what_an_update_names(
+    pair, ottla, tmp_path, monkeypatch
+):
+    def stored():
+        return next(one for one in json.loads(ottla("mirror list --json")) if one["name"] == "n")
+
+    password = tmp_path / "password"
+    password.touch(0o600)
+    password.write_text("the first password")
+    monkeypatch.chdir(tmp_path)
+    with Side(1, secure=True) as source, source.admin() as admin:
+        admin.set_password("link", "the first password")
+        rights = ("all topic *", "all group *", "describe cluster kafka-cluster")
+        admin.create_acls([*entries(*(f"allow link {one}" for one in rights))])
+        (tmp_path / "client.toml").write_text(
+            f"bootstrap = '{source.bootstrap}'\nuser = 'link'\npassword_file = 'password'\n"
+            f"tls_ca = '{source.client_config['ssl.ca.location']}'\n"
+        )
+        for name in ("n1", "n2"):
+            admin.create_topic(name, 1)
+            source.observer.write(name, "abc")
+        assert "(n1)" in ottla("mirror create n --from-cluster ./ --topic n? --exclude-topic n2")
+        first = stored()
+        assert (first["user"], first["tls"]) == ("link", True)
+        assert "name a change" in ottla("mirror update n", 2)
+        assert "Would update" in ottla("mirror update n --no-groups --dry-run")
+        ottla("mirror update n --throttle 2MB/s --no-rights")
+        assert stored() == first | {"bytes_per_second": 2_000_000, "syncs_rights": False}
+
+        password.write_text("the second password")
+        assert "refused" in ottla("mirror update n --from-cluster ./", 1)
+        admin.set_password("link", "the second password")
+        ottla("mirror update n --from-password-file password")
+        ottla("mirror update n --exclude-topic= --throttle 0 --rights")
+        assert stored() == first | {"excluded_topics": []}
+        Pair(source, pair.target).assert_equal("n1", "n2")
+        ottla("mirror failover n --yes")
+        ottla("mirror delete n")

@@ -163,3 +163,11 @@ async def test_verify_finds_another_record_and_a_shorter_source(policy):
 async def test_verify_does_not_pass_what_one_side_has_not_sent():
     assert await verified(ModelLog.write) == (20, 20, 0, "")
     assert await verified(lambda log: setattr(log, "silent_offsets", range(20))) == (0, 0, 0, "")
+
+
+def test_no_lag_is_not_enough_while_offsets_or_partitions_are_missing():
+    copied = replace(STORED, lag_records=0, lag_ms=0)
+    found = LinkStatus(link=LINK, topics=(copied,))
+    assert found.has_caught_up(0)
+    assert not replace(found, is_syncing=True).has_caught_up(0)
+    assert not replace(found, topics=(replace(copied, reason="it cannot grow"),)).has_caught_up(0)

@@ -1,0 +1,149 @@
+"""The rounds of a link, between a scripted source and a scripted broker."""
+
+import asyncio
+import contextlib
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from broker.coordinators.groups.mirrored_offsets import OffsetCopy
+from broker.mirror import clients, runner
+from broker.mirror.groups import REPEAT_MS
+from broker.mirror.monitor import Monitor
+from broker.mirror.source import SourceTopics
+from broker.mirror.source_groups import SourceGroups
+from broker.mirror.topics import SourceSettings, TopicSync
+from ottla.client.model import PartitionDescription, TopicDescription
+from ottla.core.errors import ErrorCode, ProtocolError
+from tests.support.virtual_time import on_virtual_time
+from tests.unit.controller.mirror_states import LINK, OTHER, SOURCE, mirrored
+
+
+class Source:
+    """Has topic t and group g."""
+
+    def __init__(self):
+        self.topic_id = self.next_topic_id = SOURCE
+        self.offset, self.delays = 5, {}
+        self.fits = self.close = Mock()
+
+    async def topics(self, names=None):
+        partitions = (PartitionDescription(0, 1, 0, (1,), (1,), ()),)
+        topic = TopicDescription("t", self.topic_id, False, partitions)
+        self.topic_id = self.next_topic_id
+        return SourceTopics("source", {"t": topic})
+
+    async def call(self, function, *args, **kwargs):
+        await asyncio.sleep(self.delays.get(function.__name__, 0))
+        return {
+            "read_settings": {"t": SourceSettings({"cleanup.policy": "compact"})},
+            "read_groups": SourceGroups({"g": {("t", 0): (self.offset, "")}}),
+        }.get(function.__name__, ())
+
+
+class Context:
+    node_id = default_replication_factor = 1
+
+    def __init__(self):
+        self.state, self.stored, self.actions, self.topic_defaults = mirrored().state, [], {}, {}
+        self.state.mirror_links["old"] = replace(LINK, syncs_rights=False)
+        self.link, self.clock, self.timestamp_ms = self.state.mirror_links.get, self, self.now_ms
+        self.partition = SimpleNamespace(is_leader=True, high_watermark=10)
+        self.replicas = SimpleNamespace(maybe_partition=lambda *_: self.partition)
+        self.groups, self.serve = Mock(topic=AsyncMock()), Mock()
+        self.admin = Mock(create_topics=AsyncMock(return_value={}), follow=AsyncMock())
+
+    def now_ms(self):
+        return round(asyncio.get_running_loop().time() * 1000)
+
+    async def changed(self, timeout_ms):
+        await asyncio.sleep(timeout_ms / 1000)
+
+    async def call(self, broker_id, name, arguments, timeout_ms=0):
+        if name != "groups.store":
+            return []
+        [(_, _, [row])] = json.loads(arguments[1])
+        self.stored.append(OffsetCopy(*row).capped(None))
+        return {"kept": [], "faults": []}
+
+
+@pytest.fixture
+def source(monkeypatch):
+    source = Source()
+    monkeypatch.setattr(runner, "Source", lambda link: source)
+    return source
+
+
+@contextlib.asynccontextmanager
+async def running(part):
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(part.run("old"))
+        await asyncio.sleep(0.5)
+        yield part
+        task.cancel()
+
+
+@on_virtual_time
+async def test_idle_offsets_are_sent_rarely_and_changed_ones_at_once(source):
+    context = Context()
+    async with running(runner.Runners(context)):
+        await asyncio.sleep(REPEAT_MS / 1000 + 3)
+        assert context.stored == [5, 5, 5]
+        source.offset = 20
+        await asyncio.sleep(3)
+        assert context.stored[3:] == [10, 10, 10]
+        context.partition.high_watermark = 30
+        await asyncio.sleep(3)
+        assert context.stored[6:] == [20]
+
+
+@pytest.mark.parametrize("slow", ["read_groups", "read_settings"])
+@on_virtual_time
+async def test_a_link_is_syncing_until_its_first_rounds_have_ended(source, slow):
+    source.delays[slow] = 5
+    async with running(runner.Runners(Context())) as runners:
+        assert runners.of("old").is_syncing
+        await asyncio.sleep(5)
+        assert not runners.of("old").is_syncing
+
+
+@on_virtual_time
+async def test_an_old_list_of_clients_is_not_shown(source):
+    async with running(runner.Runners(Context())) as runners:
+        assert await runners.of("old").clients() == ()
+        source.delays["find_clients"] = 5
+        await asyncio.sleep(60)
+        assert await runners.of("old").clients() is None
+
+
+@on_virtual_time
+async def test_a_link_whose_runner_has_failed_has_a_problem_and_no_lag(source):
+    context = Context()
+    runners = runner.Runners(context)
+    async with running(Monitor(context, None, runners, Mock(problems=lambda _: ()))) as monitor:
+        async with running(runners):
+            await asyncio.sleep(4)
+            assert ([*monitor.latest], [*monitor.problems()]) == (["old"], [])
+        await asyncio.sleep(30)
+        assert not monitor.latest
+        assert "follows no new topics" in next(monitor.problems()).cause
+
+
+@pytest.mark.parametrize(("topic_id", "count"), [(SOURCE, 1), (OTHER, 0)])
+@on_virtual_time
+async def test_a_topic_that_is_recreated_during_a_round_changes_no_setting(source, topic_id, count):
+    context, source.next_topic_id = Context(), topic_id
+    await TopicSync(context).sync(LINK, source)
+    assert len(context.admin.follow.call_args.args[0]) == count
+
+
+def test_a_group_whose_coordinator_moves_does_not_count_as_inactive(monkeypatch):
+    error = ProtocolError(ErrorCode.NOT_COORDINATOR)
+    monkeypatch.setattr(clients, "list_groups", lambda *_: [(None, [Mock(group_id="g")])])
+    monkeypatch.setattr(clients, "describe_at", Mock(side_effect=error))
+    with pytest.raises(ProtocolError) as raised:
+        clients.find_clients(Mock(), ["t"], grown={}, committed={}, timestamp_ms=0)
+    assert raised.value is error
