@@ -180,7 +180,9 @@ class LinkRunner:
 
     @property
     def notes(self) -> list[str]:
-        return [*self._plan.notes.sentences(), *self._rights_notes.sentences(), *_kept(self.groups)]
+        remedy = "Before the promotion, delete a group here to have it follow the source again."
+        kept = [f"{one} {remedy}" for one in _kept(self.groups)]
+        return [*self._plan.notes.sentences(), *self._rights_notes.sentences(), *kept]
 
     async def run(self) -> None:
         try:
@@ -210,10 +212,10 @@ class LinkRunner:
         if self._partition_counts(topics) != before:
             faults.append("a topic has just changed at the source; try again")
         groups, link = CopiedGroups(), self._context.link(self._name)
-        notes = self._rights_notes.sentences()
+        notes = [*self._rights_notes.sentences()]
         if link.syncs_groups and topics and not faults:
             async with self._groups_lock:
-                notes = [*notes, *await self._source("groups").call(note_hidden_groups)]
+                notes += await self._source("groups").call(note_hidden_groups)
                 groups = await run_coroutine(
                     self._copier.copy(link, self._source("groups"), topics)
                 )
@@ -239,7 +241,7 @@ class LinkRunner:
             if link.is_paused or link.is_promoted:
                 self._faults.clear()
                 self._plan, self._has_listed = TopicPlan(), False
-                self.groups.topics = {}
+                self.groups = CopiedGroups(kept=set() if link.is_promoted else self.groups.kept)
             else:
                 with contextlib.suppress(ProtocolError):  # the step has reported it
                     await run_coroutine(step())
@@ -342,6 +344,6 @@ def _kept(groups: CopiedGroups) -> list[str]:
     if not groups.kept:
         return []
     return [
-        "These groups consume here, and keep offsets that differ from the source's: "
-        f"{listed(sorted(groups.kept))}. Delete a group here to have it follow the source again."
+        "These groups have read here, and keep offsets that differ from the source's: "
+        f"{listed(sorted(groups.kept))}."
     ]

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 CONTACT_AGE_MS_MAX: Final = 10_000
 LAG_MS_HIGH: Final = 60_000
+DELETED: Final = "the topic was deleted at the source"
 _CLOCK_SLACK_MS: Final = 100
 
 
@@ -67,12 +68,12 @@ def of_topic(
 ) -> TopicStatus:
     """`stored` is what the metadata knows, and `parts` is what the leaders have reported."""
     if stored.state == STOPPED:
-        return replace(
-            stored,
-            remedy=f"'ottla mirror failover {link} --topic {stored.name}' opens the copy for "
-            f"writes, and 'ottla mirror resume {link} --topic {stored.name} --copy-anew' sets it "
-            "aside and starts again",
-        )
+        choice = f"{link} --topic {stored.name}"
+        reason = stored.reason.replace("NAME --topic TOPIC", choice)
+        remedy = f"'ottla mirror failover {choice}' opens the copy for writes"
+        if reason != DELETED and "--copy-anew" not in reason:
+            remedy += f", and 'ottla mirror resume {choice} --copy-anew' sets it aside and restarts"
+        return replace(stored, reason=reason, remedy=remedy)
     if stored.state == PROMOTED:
         return replace(stored, reason="")
     if sum(one.partition_count for one in parts) != stored.partition_count:

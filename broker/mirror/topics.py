@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from broker.archive.restore_plan import LEADER_EPOCH_MARGIN, Notes
 from broker.mirror.admin import Followed, NewMirror
 from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
+from broker.mirror.status import DELETED
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
 from ottla.client.cluster import Cluster
@@ -55,7 +56,7 @@ _TIMESTAMP_BOUNDS: Final = ("message.timestamp.before.max.ms", "message.timestam
 _FORMER_TIMESTAMP_BOUND: Final = "message.timestamp.difference.max.ms"
 _SET_IF_DIFFERENT: Final = (
     *("delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"),
-    *("max.message.bytes", "message.timestamp.type", *_TIMESTAMP_BOUNDS),
+    *("compression.type", "max.message.bytes", "message.timestamp.type", *_TIMESTAMP_BOUNDS),
 )
 _SET_AT_FIRST: Final = ("flush.messages", "flush.ms", DELETION_PROTECTION)
 """They protect records. Afterwards they belong to this cluster."""
@@ -355,7 +356,7 @@ class TopicSync:
             if name in listed.found and is_recreated(copy, listed.found[name]):
                 reason = "the topic was deleted and recreated at the source"
             elif now_ms - self._missing_since_ms.get(name, now_ms) >= MISSING_MS_MIN:
-                reason = "the topic was deleted at the source"
+                reason = DELETED
             else:
                 continue
             stopped.append(replace(copy, state=MirrorState.STOPPED, reason=reason))

@@ -189,13 +189,14 @@ class Verifier:
         notes = await source.call(note_hidden_groups)
         if moving:
             notes.append(
-                f"These groups are consuming, so their offsets move: {listed(sorted(moving))}."
+                "These groups are consuming at the source, or have read further here: "
+                f"{listed(sorted(moving))}."
             )
         copies = names - promoted
         if extra := {group_id for group_id, name, _ in ours.keys() - theirs if name in copies}:
             notes.append(
-                f"These groups have offsets that the source lacks: {listed(sorted(extra))}. If "
-                "you deleted a group there to read its topics again, delete it here too."
+                "These groups have offsets here that the link excludes, or that the source lacks: "
+                f"{listed(sorted(extra))}. Delete a group here if it must not continue from them."
             )
         return Comparison(
             equal_group_offsets=equal,
@@ -221,12 +222,12 @@ class Verifier:
         for broker_id in [i for i, broker in context.state.brokers.items() if broker.active]:
             are_shares |= await context.call(broker_id, _GROUPS)
         are_shares |= {group_id: group_id in found.shares for group_id in found.offsets}
-        for group_id in filter(link.selects_group, are_shares):
+        for group_id, is_share in are_shares.items():
             if (owner := context.groups.partition_of(group_id)) is None:
                 continue
             if owner.leader_id is None:
                 raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "a coordinator is down")
-            rows = await context.call(owner.leader_id, _OFFSETS, (group_id, are_shares[group_id]))
+            rows = await context.call(owner.leader_id, _OFFSETS, (group_id, is_share))
             ours |= {(group_id, topic, index): offset for topic, index, offset in rows}
         return theirs, ours
 

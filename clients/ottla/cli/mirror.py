@@ -188,6 +188,8 @@ def update(
     with common.admin(target) as admin:
         plan = admin.update_mirror(request, validate_only=not executed)
     _report_plan(plan, "update", executed, json_output)
+    if (request.groups or request.excluded_groups or syncs_groups is False) and not json_output:
+        suggest("note: A group that the link leaves out keeps the offsets that were copied so far.")
 
 
 @app.command("list")
@@ -430,6 +432,7 @@ def _report_plan(plan: LinkPlan, verb: str, executed: bool, json_output: bool) -
         print_json({**asdict(plan), "executed": executed})
         return
     _report(plan.link, verb, executed, json_output=False)
+    mirror_view.print_patterns(plan.link)
     if plan.topics:
         say(visible(f"It selects {named('topic', plan.topics)}, and new ones that match."))
     for sentence in plan.notes:

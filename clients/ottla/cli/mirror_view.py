@@ -44,6 +44,17 @@ def print_links(links: Sequence[Link]) -> None:
     )
 
 
+def print_patterns(link: Link) -> None:
+    """Prints nothing if the link selects everything."""
+    for kind, chosen, excluded in (
+        ("Topics", link.topics, link.excluded_topics),
+        ("Groups", link.groups if link.syncs_groups else ("none",), link.excluded_groups),
+    ):
+        if excluded or chosen != ("*",):
+            exceptions = f", except {' '.join(excluded)}" if excluded else ""
+            say(visible(f"{kind}: {' '.join(chosen)}{exceptions}"))
+
+
 def as_json(found: Sequence[LinkStatus]) -> dict[str, Any]:
     return {
         "links": [
@@ -67,6 +78,7 @@ def print_statuses(found: Sequence[LinkStatus], rows_max: int | None = None) -> 
         if index:
             say("")
         say(visible(f"Link '{link.name}' from {link.bootstrap}"))
+        print_patterns(link)
         say(visible(progress(status)))
         topics = sorted(status.topics, key=lambda one: (not one.reason, -(one.lag_records or 0)))
         columns = ["topic", "state", "#partitions", "#lag in records", "#lag in time"]

@@ -69,8 +69,8 @@ def ask(
                 arguments,
                 validate_only=validate_only,
                 timeout_ms=None if action in (Action.LIST, Action.STATUS) else WORK_MS_MAX,
-                if_unknown="this cluster has no mirroring, which needs a release after Ottla 0.3; "
-                "connect to the cluster that receives the copy",
+                if_unknown="this cluster has no mirroring: it is a Kafka, or Ottla 0.3 or older; "
+                "connect to the Ottla cluster that receives the copy",
             )
         except ProtocolError as error:
             if error.code is ErrorCode.KAFKA_STORAGE_ERROR:

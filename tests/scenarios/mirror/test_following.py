@@ -210,5 +210,8 @@ def test_offsets_precede_a_good_status_and_verify_names_a_deleted_group(pair, th
     wait_until(lambda: here.mirror_status("reset").has_caught_up(0))
     assert here.committed_offsets("reset").keys() == {(topic, 0)}
     assert here.verify_mirror("reset").notes == []
+    here.update_mirror(LinkRequest(name="reset", excluded_groups=("reset",)))
+    assert "that the link excludes" in str(here.verify_mirror("reset").notes)
+    here.update_mirror(LinkRequest(name="reset", excluded_groups=()))
     there.delete_groups(["reset"])
     assert "that the source lacks: reset." in str(here.verify_mirror("reset").notes)

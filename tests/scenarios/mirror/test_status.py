@@ -178,8 +178,8 @@ def test_a_link_from_a_named_cluster_changes_only_what_an_update_names(
         first = stored()
         assert (first["user"], first["tls"]) == ("link", True)
         assert "name a change" in ottla("mirror update n", 2)
-        assert "Would update" in ottla("mirror update n --no-groups --dry-run")
-        ottla("mirror update n --throttle 2MB/s --no-rights")
+        assert "keeps the offsets" in ottla("mirror update n --no-groups --dry-run")
+        assert "Topics: n?, except n2" in ottla("mirror update n --throttle 2MB/s --no-rights")
         assert stored() == first | {"bytes_per_second": 2_000_000, "syncs_rights": False}
 
         password.write_text("the second password")

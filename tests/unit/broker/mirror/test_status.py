@@ -6,6 +6,7 @@ import pytest
 
 from broker.mirror import status, verify_records
 from broker.mirror.calls import AdminCall
+from broker.mirror.cursor import COPY_ANEW
 from broker.mirror.source import SourceError
 from ottla.client.model import OffsetSpec
 from ottla.core.errors import ErrorCode
@@ -171,3 +172,10 @@ def test_no_lag_is_not_enough_while_offsets_or_partitions_are_missing():
     assert found.has_caught_up(0)
     assert not replace(found, is_syncing=True).has_caught_up(0)
     assert not replace(found, topics=(replace(copied, reason="it cannot grow"),)).has_caught_up(0)
+
+
+@pytest.mark.parametrize(("reason", "count"), [(status.DELETED, 0), (COPY_ANEW, 1), ("other", 1)])
+def test_a_stopped_topic_gets_each_possible_remedy_once(reason, count):
+    stopped = replace(STORED, state=status.STOPPED, reason=reason)
+    text = repr(status.of_topic(stopped, [], "old", is_paused=False))
+    assert text.count("--copy-anew") == text.count("resume old --topic topic") == count

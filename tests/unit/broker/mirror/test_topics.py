@@ -29,6 +29,7 @@ def planned(values, own=(), *, factor=3, here=DEFAULTS, notes=None):
 
 def test_a_copy_begins_with_the_policy_and_retention_of_the_sources_defaults() -> None:
     there = {"cleanup.policy": "compact", "retention.ms": "-1", "max.message.bytes": "9000000"}
+    there |= {"compression.type": "gzip"}
     assert planned(DEFAULTS | there | {"segment.ms": "5"}).configs == PINNED | there
 
 
