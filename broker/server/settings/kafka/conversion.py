@@ -96,12 +96,14 @@ def _convert_names_and_units(draft: Draft) -> None:
             del values[name]
     if len({values[name] for name in ("node.id", "broker.id") if name in values}) > 1:
         draft.refuse("node.id and broker.id differ; remove one")
+    written_as: dict[str, str] = {}
     for name, (ours, factor) in OTHER_NAMES.items():
         if ours in values:
-            draft.drop(name, f"{ours} takes precedence, as in Kafka")
-        elif (value := values.pop(name, None)) is None:
+            draft.drop(name, f"{written_as.get(ours, ours)} takes precedence, as in Kafka")
+        if (value := values.pop(name, None)) is None:
             continue
-        elif factor == 1:
+        written_as[ours] = name
+        if factor == 1:
             values[ours] = value
         elif re.fullmatch(r"[+-]?[0-9]{1,19}", value):
             values[ours] = str(int(value) * factor)

@@ -42,7 +42,7 @@ def report(text: str, path: str, hostname: str) -> str:
     notes = [
         *result.notes,
         "log.dirs and metadata.log.dir must not contain Kafka's data; 'ottla restore --from-kafka' "
-        "copies that data into a new cluster",
+        "copies that data into a new cluster, and 'ottla mirror create' copies a running Kafka",
     ]
     if result.users:
         notes.append(

@@ -240,3 +240,8 @@ def test_bitnamis_users_and_its_demand_for_client_certificates_are_kept() -> Non
 )
 def test_a_variable_whose_effect_cannot_be_kept_is_a_problem(variables: dict[str, str]) -> None:
     assert len(of_variables(**variables).problems) == 1
+
+
+def test_an_overridden_setting_names_the_one_that_the_file_has():
+    result = converted("log.retention.hours=1\nlog.retention.minutes=10")
+    assert "log.retention.minutes takes precedence" in result.unused[0]
