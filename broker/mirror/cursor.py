@@ -22,6 +22,9 @@ TRUNCATED_AFTER_MS: Final = 3_000
 """For so long the source may refuse the copy's end offset. A replaced leader does so briefly."""
 GAP_AFTER_MS: Final = 10_000
 """Empty responses prove a gap only after this time. Ottla sends them for 5 s during a repair."""
+BEGIN_MS_MAX: Final = 10_000
+"""An empty source that is a new copy itself skips to its first offset. If a source was last seen
+empty longer ago than this, a higher start means that it has deleted records."""
 COPY_ANEW: Final = "copy it anew with 'ottla mirror resume NAME --topic TOPIC --copy-anew'"
 _REMEDY: Final = f"The copy is unchanged. Fail over to it, or {COPY_ANEW}"
 
@@ -77,6 +80,7 @@ class Cursor:
         self._source_start = 0
         self._last_batch = (-1, -1)  # its end offset, and its leader epoch at the source
         self._refused_since_ms: int | None = None
+        self._unwritten_ms: int | None = None  # when the source last ended at offset 0
         self.on_interrupted()
 
     def on_interrupted(self) -> None:
@@ -142,6 +146,8 @@ class Cursor:
         """`first_offset` is the base offset of the first batch, if there is one. Without
         `had_room`, a limit on the response's size may explain that there is none."""
         before, self.source, self._source_start = self.source, source, source.start
+        if not source.end:
+            self._unwritten_ms = now_ms
         if max(offset, source.end) >= copy.end:
             self._refused_since_ms = None
         if source.end < copy.end:
@@ -159,7 +165,7 @@ class Cursor:
             self._empty_since_ms = None
             if source != before:
                 return None
-            return self._begin(copy, source.start) if source.start > copy.end else FillGap()
+            return self._begin(copy, source.start, now_ms) if source.start > copy.end else FillGap()
         if offset > max(copy.end, source.start):
             return None  # an election has lowered the source's start
         if first_offset is None and offset < source.end:
@@ -167,7 +173,7 @@ class Cursor:
         if offset < copy.end:
             return Compare()
         base_offset = source.start if first_offset is None else min(first_offset, source.start)
-        action = self._begin(copy, base_offset) if base_offset > copy.end else Append()
+        action = self._begin(copy, base_offset, now_ms) if base_offset > copy.end else Append()
         self._phase, self._empty_since_ms, self.is_verified = _Phase.COPYING, None, True
         return action
 
@@ -187,8 +193,9 @@ class Cursor:
             self._range = Span(start - 8 * (end - start), start)
             self._compared_end = self._range.start
 
-    def _begin(self, copy: Span, offset: int) -> Append:
-        if copy.end:
+    def _begin(self, copy: Span, offset: int, now_ms: int) -> Append:
+        seen_ms = self._unwritten_ms
+        if copy.end or (seen_ms is not None and now_ms - seen_ms > BEGIN_MS_MAX):
             raise _overtaken(copy, self._source_start)
         return Append(offset)
 

@@ -137,14 +137,14 @@ class PartitionCopy:
         return is_behind or self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether the partition can use a response. If a fault prevents that, set `problem`."""
+        """Whether the partition can use a response. A fault that prevents it interrupts."""
         partition = self.partition
         if now_ms < self._retry_at_ms or self.stop_reason or not partition.is_leader:
             return False
         if partition.full:
-            self.problem = "the disk of its leader in this cluster is full or does not respond"
+            self.interrupt("the disk of its leader in this cluster is full or does not respond")
         elif not partition.machine.enough_replicas:
-            self.problem = "it has fewer in-sync replicas in this cluster than min.insync.replicas"
+            self.interrupt("it has fewer in-sync replicas in this cluster than min.insync.replicas")
         else:
             return self.may_copy()
         return False

@@ -342,6 +342,20 @@ class _ReadingTransport(SocketTransport):
         check(_only_reads(frame), "a mirror only reads its source", api_key=frame[5])
         super().send(frame, timeout_ms)
 
+    def receive(self, timeout_ms: int) -> bytearray:
+        self.socket.settimeout(timeout_ms / 1000)
+        return super().receive(timeout_ms)
+
+    def _read(self, size: int, deadline: float) -> bytearray:
+        """Only silence times out. A slow network would otherwise never deliver a large response."""
+        data = bytearray(size)
+        view = memoryview(data)
+        while view:
+            if not (count := self.socket.recv_into(view)):
+                raise ConnectionResetError(CLOSED)
+            view = view[count:]
+        return data
+
     def close(self) -> None:
         self._sockets.remove(self.socket)
 

@@ -214,6 +214,40 @@ async def test_retention_that_overtakes_the_copy_stops_the_topic(is_emptied):
 
 
 @on_virtual_time
+async def test_retention_that_overtakes_a_copy_without_records_stops_the_topic():
+    log = ModelLog()
+    async with mirroring(log) as target:
+        await target.wait(1)
+        target.source.is_down = True
+        await target.wait(20)
+        log.write(3)
+        log.write()
+        log.start, target.source.is_down = 3, False
+        await assert_stops(target, "deleted offsets 0 to 2 before they were copied")
+
+
+@on_virtual_time
+async def test_an_empty_source_that_is_a_copy_itself_may_begin_at_any_offset():
+    async with mirroring(ModelLog()) as target:
+        await target.wait(20)
+        target.source.logs = [log_of(2, start=70)]
+        await target.wait()
+        target.assert_equal()
+
+
+@on_virtual_time
+async def test_a_topic_without_an_id_that_is_recreated_during_a_local_fault_stops(monkeypatch):
+    async with mirroring(log_of(5)) as target:
+        target.source.topic_id = bytes(16)
+        await target.wait()
+        with monkeypatch.context() as fault:
+            fault.setattr(type(target.partition()), "full", True)
+            await target.wait(1)
+            target.source.logs = [log_of(9)]
+        await assert_stops(target, "other records at offset 4")
+
+
+@on_virtual_time
 async def test_a_recreated_topic_stops_its_copy():
     async with mirroring(log_of(5)) as target:
         await target.wait(1)

@@ -7,6 +7,8 @@ import contextlib
 import socket
 import threading
 from dataclasses import replace
+from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,11 +19,14 @@ from broker.mirror.source import Source, SourceError
 from broker.mirror.source_groups import read_groups
 from broker.mirror.topics import read_settings, unreadable
 from controller.mirror_state import MirrorLink, MirrorSecurity
+from ottla.client import network
 from ottla.client.group_admin import committed_offsets
 from ottla.client.network import SocketNetwork, SocketTransport
 from ottla.core.errors import ErrorCode, InvariantError
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages import describe_share_group_offsets_response as shared
+from ottla.protocol.messages.metadata_request import MetadataRequest
+from ottla.protocol.messages.metadata_response import MetadataResponse
 from ottla.record.build import build_batch
 from tests.support.client.fake_kafka import FakeKafka
 from tests.support.in_loop import in_loop
@@ -217,3 +222,17 @@ def test_calls_to_coordinators_are_bounded_and_complete(count, size, length) -> 
         assert (len(rows) - 1) * length < groups.METADATA_LENGTH_PER_CALL
         sent += rows
     assert sent == [(str(n), index) for n in range(count) for index in range(size)]
+
+
+@in_loop
+async def test_only_silence_ends_a_response_on_a_slow_network(kafka, source, monkeypatch) -> None:
+    await source.topics()
+    receive, seconds = socket.socket.recv_into, count(step=0.5)
+    with monkeypatch.context() as slow:  # 0.5 s for each byte
+        slow.setattr(socket.socket, "recv_into", lambda self, view: receive(self, view, 1))
+        slow.setattr(network, "time", SimpleNamespace(monotonic=lambda: next(seconds)))
+        request = ApiKey.METADATA, MetadataRequest([], allow_auto_topic_creation=False)
+        assert (await source.request(None, *request, MetadataResponse)).cluster_id == "fake"
+    kafka.hangs = True
+    with pytest.raises(SourceError):
+        await source.request(None, *request, MetadataResponse, timeout_ms=20)
