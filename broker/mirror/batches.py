@@ -22,6 +22,8 @@ from ottla.record.batch import (
     ATTRIBUTES_POSITION,
     CRC_POSITION,
     HEADER_SIZE,
+    LENGTH_OVERHEAD,
+    MAGIC,
     MAGIC_POSITION,
     BatchHeader,
     crc_matches,
@@ -43,6 +45,8 @@ GAP_MAX: Final = 1 << 40
 _PRODUCER_ID_POSITION: Final = 43
 _PRODUCER_ID: Final = Struct(">q")
 _CRC: Final = Struct(">I")
+_FIELDS: Final = Struct(">qiibI2xi16xq6xi")
+_EPOCH_TO_CRC: Final = Struct(">ibI")
 
 
 class CannotCopy(Exception):
@@ -73,9 +77,9 @@ def renumber(producer_id: int) -> int:
     return producer_id
 
 
-def whole_batches(data: Buffer) -> Iterator[tuple[int, BatchHeader]]:
+def whole_batches(data: Buffer, position: int = 0) -> Iterator[tuple[int, BatchHeader]]:
     """Yield (position, header). A response may end inside a batch (KIP-74). Raises DecodeError."""
-    position, size = 0, len(data)
+    size = len(data)
     while size - position >= HEADER_SIZE:
         header = read_header(data, position)
         if header.size > size - position:
@@ -117,8 +121,9 @@ def next_piece(
     DecodeError or CannotCopy.
     """
     piece = Piece(offset)
+    left = PIECE_BATCHES_MAX - _add_ordinary(piece, data, source_end, leader_epoch)
     try:
-        for position, header in islice(whole_batches(data), PIECE_BATCHES_MAX):
+        for position, header in islice(whole_batches(data, piece.source_bytes), left):
             is_full = piece.batches and position + header.size > PIECE_BYTES
             if is_full or header.next_offset > source_end:
                 break
@@ -131,6 +136,36 @@ def next_piece(
         if not piece.batches:
             raise
     return piece
+
+
+def _add_ordinary(piece: Piece, data: memoryview, source_end: int, leader_epoch: int) -> int:
+    """Begin a piece with the batches that are intact, leave no gap and need no `_local_id`.
+
+    Returns their number. A small batch costs half as much here as with `_add`.
+    """
+    out, start, size = piece.batches, 0, min(len(data), PIECE_BYTES)
+    for number in range(PIECE_BATCHES_MAX):
+        if start + HEADER_SIZE > size:
+            return number
+        base, length, epoch, magic, crc, delta, producer, count = _FIELDS.unpack_from(data, start)
+        end, covered = start + LENGTH_OVERHEAD + length, start + ATTRIBUTES_POSITION
+        if not (
+            magic == MAGIC
+            and start + HEADER_SIZE <= end <= size
+            and piece.end_offset == base <= base + delta < source_end
+            and producer < MIRRORED_ID_MIN
+            and crc == crc32c(data[covered:end])
+        ):
+            return number
+        out += data[start:end]
+        if producer >= 0:
+            _PRODUCER_ID.pack_into(out, start + _PRODUCER_ID_POSITION, renumber(producer))
+            crc = crc32c(out[covered:])
+        _EPOCH_TO_CRC.pack_into(out, start + LENGTH_OVERHEAD, leader_epoch, magic, crc)
+        piece.end_offset, piece.source_leader_epoch = base + delta + 1, epoch
+        piece.record_count += count
+        piece.source_bytes = start = end
+    return PIECE_BATCHES_MAX
 
 
 def _add(

@@ -9,7 +9,7 @@ from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.mirror.cursor import Span
-from broker.mirror.partition_copy import COMPARED_BYTES, Fetched, PartitionCopy
+from broker.mirror.partition_copy import COMPARED_BYTES, POLL_MS_MAX, Fetched, PartitionCopy
 from broker.mirror.source import Source, SourceError, lacks_right
 from broker.replication.throttle import UNLIMITED, Throttle
 from ottla.client.errors import ConnectionLostError, check_code, protocol_error, sentence
@@ -24,7 +24,6 @@ from ottla.protocol.messages.list_offsets_request import (
     ListOffsetsTopic,
 )
 from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
-from ottla.protocol.parts import RecordsSource
 from ottla.record.batch import LENGTH_OVERHEAD
 from storage.time_slicing import for_each
 
@@ -41,6 +40,8 @@ are not committed."""
 RECENT_MS: Final = 2_000
 """An append that waits longer for its commit delays only its own partition."""
 WAIT_MS_MAX: Final = 500
+STEADY_INTERVAL_MS: Final = 50
+"""Between the starts of requests while the copies keep up. Fewer and larger appends cost less."""
 BACKLOG_PARTITIONS_MAX: Final = 64
 """Few partitions with a backlog fill a response. The others are then fetched each WAIT_MS_MAX."""
 _IDLE_MS: Final = 100
@@ -78,6 +79,11 @@ class _Asked(NamedTuple):
     copy: PartitionCopy
     topic: tuple[str, bytes]
     request: FetchPartition
+
+    @property
+    def cannot_wait(self) -> bool:
+        """Kafka Streams deletes the records of a repartition topic as soon as it has read them."""
+        return self.copy.has_backlog or self.topic[0].endswith("-repartition")
 
 
 def source_problem(code: int, topic: str) -> str:
@@ -129,9 +135,10 @@ class Fetcher:
         asked, is_urgent = await self._ask(began_ms)
         if not asked:
             return interval_ms if is_urgent else _IDLE_MS
+        poll_ms = min(max(WAIT_MS_MAX, 2 * len(asked)), POLL_MS_MAX)
         try:
             found, quota_ms = await self._source.call(
-                self._exchange, asked, 0 if is_urgent else WAIT_MS_MAX, limits.response_bytes
+                self._exchange, asked, 0 if is_urgent else poll_ms, limits.response_bytes
             )
         except SourceError as error:
             for copy in [*self.routes]:
@@ -140,6 +147,8 @@ class Fetcher:
         size = await self._apply(asked, found, is_throttled=quota_ms > 0)
         left_ms = 0
         if size < COMPARED_BYTES:
+            if not (is_urgent or any(one.cannot_wait for one in asked)):
+                interval_ms = max(interval_ms, STEADY_INTERVAL_MS)
             left_ms, self._all_due_ms = began_ms + interval_ms - self._clock.now_ms(), began_ms
         elif self._all_due_ms == began_ms:  # this request named all partitions
             self._all_due_ms = self._clock.now_ms() + WAIT_MS_MAX
@@ -258,7 +267,7 @@ def _fetched(data: PartitionData, *, had_room: bool) -> Fetched:
     records, diverging = data.records, data.diverging_epoch
     return Fetched(
         Span(max(data.log_start_offset, 0), data.high_watermark),
-        memoryview(b"" if records is None or isinstance(records, RecordsSource) else records),
+        memoryview(records if isinstance(records, (memoryview, bytes, bytearray)) else b""),
         had_room=had_room,
         is_out_of_range=bool(data.error_code),
         diverging_offset=diverging.end_offset if diverging and diverging.end_offset >= 0 else None,

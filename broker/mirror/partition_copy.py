@@ -29,6 +29,8 @@ UNCOMMITTED_BYTES_MAX: Final = 4 << 20
 """A partition with so much is not fetched. Followers read that much from the leader's memory."""
 COMPARED_BYTES: Final = 256 << 10
 RETRY_MS: Final = 500
+POLL_MS_MAX: Final = 2_000
+"""How long an idle source may delay its response to a request for many partitions."""
 MISSED_DELETIONS: Final = "the copy fell behind by more than delete.retention.ms"
 _APPENDS_KEPT: Final = 16
 
@@ -220,7 +222,7 @@ class PartitionCopy:
         partition, source, now_ms = self.partition, self.cursor.source, self._clock.now_ms()
         contact_age_ms = None if self._contact_ms is None else now_ms - self._contact_ms
         behind_ms = now_ms - self.lag.complete_ms
-        keeps_up = self.is_verified and behind_ms == contact_age_ms and behind_ms < 4 * RETRY_MS
+        keeps_up = self.is_verified and behind_ms == contact_age_ms and behind_ms < 2 * POLL_MS_MAX
         return CopyReport(
             topic=partition.topic,
             topic_id=partition.topic_id,

@@ -2,7 +2,13 @@ from __future__ import annotations
 
 import pytest
 
-from broker.mirror.batches import PIECE_BATCHES_MAX, CannotCopy, fill_gap, next_piece, renumber
+from broker.mirror.batches import (
+    PIECE_BATCHES_MAX,
+    CannotCopy,
+    fill_gap,
+    next_piece,
+    renumber,
+)
 from broker.mirror.comparison import Comparison, compare
 from broker.mirror.lag import FIRST_PASS_MS, Lag
 from ottla.core.errors import DecodeError
@@ -75,6 +81,29 @@ def test_a_piece_is_bounded_and_ends_at_the_high_watermark():
     data = b"".join(batch(offset, b"a") for offset in range(300))
     assert len(spans(copied(data))) == PIECE_BATCHES_MAX
     assert spans(copied(data, 2, source_end=4)) == [(2, 3), (3, 4)]
+
+
+def test_the_fast_path_agrees_with_the_general_one_whichever_byte_is_damaged(monkeypatch):
+    def outcome(data):
+        view, offset, out, count, epoch = memoryview(data), 0, b"", 0, None
+        try:
+            while (
+                piece := next_piece(view, offset, source_end=5, leader_epoch=9, open_ids=())
+            ).batches:
+                view, offset = view[piece.source_bytes :], piece.end_offset
+                out, count = out + piece.batches, count + piece.record_count
+                epoch = piece.source_leader_epoch
+        except DecodeError as error:
+            return out, str(error)
+        return out, offset, count, epoch
+
+    data = batch(0, b"a") + batch(1, b"b", b"c", **PRODUCER) + batch(3, b"d", b"e", b"f")
+    cases = [data[:end] for end in range(len(data) + 1)]
+    for bit in (1, 128):
+        cases += [data[:at] + bytes([one ^ bit]) + data[at + 1 :] for at, one in enumerate(data)]
+    fast = [*map(outcome, cases)]
+    monkeypatch.setattr("broker.mirror.batches._add_ordinary", lambda *_: 0)
+    assert fast == [*map(outcome, cases)]
 
 
 def test_only_an_empty_batch_may_straddle_the_log_end():

@@ -8,8 +8,8 @@ import random
 import pytest
 
 from broker.mirror.batches import renumber
-from broker.mirror.fetcher import BACKLOG_PARTITIONS_MAX, RESPONSE_BYTES_MAX
-from broker.mirror.partition_copy import PARTITION_BYTES, UNCOMMITTED_BYTES_MAX
+from broker.mirror.fetcher import BACKLOG_PARTITIONS_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX
+from broker.mirror.partition_copy import PARTITION_BYTES, POLL_MS_MAX, UNCOMMITTED_BYTES_MAX
 from controller.mirror_state import MirrorState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch, empty_batch
@@ -373,6 +373,32 @@ async def test_a_backlog_is_fetched_without_the_idle_partitions_which_still_get_
         assert target.report().position < 50
         counts = [len(one.topics[0].partitions) for one in target.source.requests]
         assert counts.count(1) > len(counts) / 2
+
+
+@on_virtual_time
+async def test_steady_traffic_shares_requests_and_a_backlog_does_not_wait(monkeypatch):
+    monkeypatch.setattr("broker.mirror.fetcher.STEADY_INTERVAL_MS", 1_000)
+    log = log_of(20)
+    async with mirroring(log) as target:
+        target.source.bytes_max = 1
+        await target.wait(1)
+        target.assert_equal()
+        target.source.bytes_max, target.source.requests = 1 << 20, []
+        for _ in range(50):
+            log.write()
+            await target.wait(0.1)
+        assert len(target.source.requests) <= 6
+        await target.wait()
+        target.assert_equal()
+
+
+@on_virtual_time
+async def test_many_idle_partitions_are_polled_longer_and_show_no_lag():
+    async with mirroring(*(ModelLog() for _ in range(300))) as target:
+        await target.wait(1)
+        assert target.source.requests[-1].max_wait_ms > WAIT_MS_MAX
+        target.clock.advance(POLL_MS_MAX)
+        assert target.report().lag_ms == 0
 
 
 @on_virtual_time
