@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.mirror.late_writes import read_logs
 from broker.mirror.source import Source, SourceError
-from broker.mirror.switch_state import NOTE, chosen, in_state, note_of, noted, store
+from broker.mirror.switch_state import NOTE, cause_of, chosen, in_state, note_of, noted, store
 from broker.mirror.tails import PRODUCERS_MAX, Faults, Tail, Tails, sentences, uncommitted
 from broker.mirror.topics import local_defaults
 from controller.mirror_state import MirroredTopic, MirrorState
@@ -95,7 +95,7 @@ class Failover:
                 name=name,
                 source_topic_id=one.source_topic_id.hex(),
                 is_failover=True,
-                stop_reason=one.reason,
+                stop_reason=cause_of(one),
             )
             begun[name] = noted(one, MirrorState.PROMOTING, note)
         return begun

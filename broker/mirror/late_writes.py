@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
 from broker.mirror.switch_state import chosen, promoted
+from broker.mirror.topics import is_selected
 from controller.mirror_state import MirrorLink
 from ottla.client import mirror
 from ottla.client.cluster import Cluster
@@ -42,6 +43,8 @@ class Finding:
     is_split: bool = False
     """Whether the source of a link that has failed over responds, and does not follow."""
     is_reversed: bool = False
+    uncopied: frozenset[str] = frozenset()
+    """The topics with records that a promoted link selects, and that have no copy."""
 
 
 class LateWrites:
@@ -55,6 +58,14 @@ class LateWrites:
     def problems(self, name: str) -> Iterator[Problem]:
         """Only the runner of the link knows them."""
         found = self._findings.get(name, Finding())
+        if found.uncopied:
+            yield Problem(
+                ProblemKind.MIRROR_SOURCE_WRITTEN,
+                f"the source of the mirror '{name}' has records in "
+                f"{named('topic', sorted(found.uncopied))} without a copy here",
+                "copy them with another link, or ignore them with 'ottla mirror update "
+                f"{name} --exclude-topic'",
+            )
         if count := sum(found.late_records.values()):
             cause = (
                 f"has {count:,} record{'' if count == 1 else 's'} beyond the switch in "
@@ -87,14 +98,29 @@ class LateWrites:
         before = self._findings.get(link.name, Finding())
         try:
             found = await source.call(_find, link, topics) if topics else Finding()
+            if link.is_promoted and not found.is_reversed:
+                found = replace(found, uncopied=await self._uncopied(link, source))
         except SourceError:
             found = replace(before, is_split=False)
         self._findings[link.name] = found
         if (
             found.late_records.keys() - before.late_records.keys()
             or found.is_split > before.is_split
+            or found.uncopied - before.uncopied
         ):
-            logger.error("%s", next(self.problems(link.name)))
+            for problem in self.problems(link.name):
+                logger.error("%s", problem)
+
+    async def _uncopied(self, link: MirrorLink, source: Source) -> frozenset[str]:
+        listed, state = await source.topics(), self._context.state
+        names = [
+            name
+            for name, topic in listed.found.items()
+            if state.topic_ids.get(name) not in state.mirrored_topics
+            and is_selected(self._context, link, topic)
+        ]
+        logs = (await source.call(read_logs, names))[1] if names else {}
+        return frozenset(name for (name, _), log in logs.items() if log)
 
 
 def read_logs(

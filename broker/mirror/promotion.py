@@ -17,6 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from broker.archive.restore_plan import listed
 from broker.mirror.clients import find_clients
 from broker.mirror.source import Source, SourceError
 from broker.mirror.standstill import Sample, consumers, grown, has_read_all, movements, sample
@@ -72,8 +73,10 @@ class Promotion:
         notes = await self._check_members(first)
         await self._check_copies(partial(_undrained, first))
         topics = tuple(_promoted(name, one, first) for name, one in self._copies.items())
+        # Also in a dry run, since the link's next rounds would copy the same.
+        synced, kept = await self._sync(with_offsets=True)
+        notes += [*synced, *self._check_kept(sorted(kept)), *self._omissions(first)]
         if not is_trial:
-            notes += await self._sync(with_offsets=True)
             await self._open(first, topics)
         return SwitchReport(topics=topics, notes=tuple(notes))
 
@@ -141,6 +144,30 @@ class Promotion:
         names = [one.name for one in groups if one.topics]
         return [f"The source still has members of {named('group', names)}."] if names else []
 
+    def _check_kept(self, groups: list[str]) -> list[str]:
+        """After a trial read here, the group's real consumers would skip records. Returns notes."""
+        if not self._request.keeps_offsets:
+            refuse(
+                f"group '{name}' has consumed here, and its offsets differ from the source's; "
+                "delete it here to copy them, or add --keep-offsets if its consumers have moved"
+                for name in groups
+            )
+        return (
+            [f"This cluster keeps its own offsets of {named('group', groups)}."] if groups else []
+        )
+
+    def _omissions(self, found: Sample) -> Iterator[str]:
+        context, link = self._context, self._link
+        unfiltered = replace(link, topics=(), excluded_topics=(), syncs_schemas=True)
+        names = {n for n, t in found.topics.found.items() if is_selected(context, unfiltered, t)}
+        if not self._request.topics and (names := names - chosen(context.state, link.name).keys()):
+            yield f"The link leaves out the source's {named('topic', sorted(names))}."
+        if link.syncs_groups and link.excluded_groups:
+            yield (
+                f"The link excludes the groups {listed([*link.excluded_groups])}. Their offsets "
+                "here are missing or outdated."
+            )
+
     async def _clients(self, first: Sample, latest: Sample) -> tuple[SourceClient, ...]:
         return await self._source.call(
             find_clients,
@@ -154,7 +181,7 @@ class Promotion:
         _, faults = await self._tails.wait(self._link.name, self._copies, fault_of, DRAIN_MS_MAX)
         refuse(sentences(faults))
 
-    async def _sync(self, *, with_offsets: bool) -> list[str]:
+    async def _sync(self, *, with_offsets: bool) -> tuple[list[str], set[str]]:
         clock = self._context.clock
         deadline_ms = clock.now_ms() + SYNC_MS_MAX
         while True:

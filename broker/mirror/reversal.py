@@ -23,7 +23,7 @@ from broker.mirror.definition import changed_link, new_link
 from broker.mirror.failover import LEADERS_MS_MAX, unaborted
 from broker.mirror.late_writes import read_promotion
 from broker.mirror.source import Source, SourceError, lacks_right
-from broker.mirror.switch_state import Refused, chosen, in_state, refuse, store
+from broker.mirror.switch_state import Refused, cause_of, chosen, in_state, refuse, store
 from broker.mirror.tails import Tail, Tails, sentences, uncommitted
 from broker.mirror.topics import is_selected, new_mirrors
 from controller.mirror_commands import check_link
@@ -224,7 +224,7 @@ class Reversal:
             ends[tail.topic].append(tail.end_offset)
         diverged, taken = {}, {*self._context.state.topic_ids, *self._originals}
         for name, one in topics.items():
-            reason = one.reason
+            reason = cause_of(one)
             if reason == UNFINISHED:
                 reason = divergence(self._copies.get(name), one.topic_id.hex(), ends[name])
             starts = (self._starts.get((name, index), 0) for index in itertools.count())

@@ -197,10 +197,10 @@ class LinkRunner:
             for source in self._sources.values():
                 source.close()
 
-    async def final_sync(self, topics: Collection[str]) -> list[str]:
-        """Copy all but the records of mirroring topics that have caught up, and return notes.
+    async def final_sync(self, topics: Collection[str]) -> tuple[list[str], set[str]]:
+        """Copy all but the records of mirroring topics that have caught up.
 
-        Raises ProtocolError if anything is missing.
+        Returns notes, and `CopiedGroups.kept`. Raises ProtocolError if anything is missing.
         """
         before = self._partition_counts(topics)
         await run_coroutine(self._sync_topics())
@@ -222,7 +222,7 @@ class LinkRunner:
             faults += [f"group offsets are not copied: {fault}" for fault in groups.faults]
         if faults:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, faults[0])
-        return [*notes, *_kept(groups)]
+        return notes, groups.kept
 
     async def clients(self) -> tuple[SourceClient, ...] | None:
         """None: unknown. If the search takes long, the result is that of a recent one."""

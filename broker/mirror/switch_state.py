@@ -59,6 +59,11 @@ def in_state(topics: Mapping[str, MirroredTopic], *states: MirrorState) -> dict[
     return {name: one for name, one in topics.items() if one.state in states}
 
 
+def cause_of(topic: MirroredTopic) -> str:
+    """Why the topic is stopped. Further sentences are advice, which does not fit a switch."""
+    return topic.reason.partition(". ")[0]
+
+
 def noted(topic: MirroredTopic, state: MirrorState, note: PromotedTopic) -> MirroredTopic:
     text = json.dumps(note, default=as_json, separators=(",", ":"))
     return replace(topic, state=state, reason="", notes={**topic.notes, NOTE: text})

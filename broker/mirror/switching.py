@@ -21,7 +21,7 @@ from broker.mirror.promotion import Promotion, undo
 from broker.mirror.reversal import Reversal, requested_link
 from broker.mirror.rights import denied_to_all
 from broker.mirror.source import Source, SourceError
-from broker.mirror.switch_state import CATCH_UP_MS, Refused, chosen, promoted, refuse
+from broker.mirror.switch_state import CATCH_UP_MS, Refused, chosen, in_state, promoted, refuse
 from broker.mirror.tails import Tails, sentences, unwritable
 from controller.mirror_state import MirrorState
 from ottla.core.backup import from_json
@@ -108,6 +108,7 @@ class Switching:
         # The report includes topics of earlier switches, which this one does not check.
         late = [f"At present, {one.cause}." for one in self._late_writes.problems(name)]
         await undo(context, name)
+        earlier = in_state(chosen(context.state, name, request.topics), MirrorState.PROMOTED)
         if self._is_done(request):
             report = SwitchReport(notes=("The switch was made before. Nothing has changed.",))
         else:
@@ -128,7 +129,10 @@ class Switching:
             obstacles = [*sentences(faults), *self._denials(names)]
         topics = sorted({*opened, *report.topics}, key=lambda one: one.name)
         return SwitchReport(
-            topics=tuple(topics), obstacles=_bounded(obstacles), notes=(*report.notes, *late)
+            topics=tuple(topics),
+            earlier=tuple(earlier),
+            obstacles=_bounded(obstacles),
+            notes=(*report.notes, *late),
         )
 
     def _is_done(self, request: SwitchRequest) -> bool:

@@ -49,6 +49,12 @@ def promote(
             "--allow-members", help="Accept groups whose consumers have ended without leaving."
         ),
     ] = False,
+    keep_offsets: Annotated[
+        bool,
+        typer.Option(
+            "--keep-offsets", help="Accept groups that have moved here, and have their own offsets."
+        ),
+    ] = False,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     yes: YesOption = False,
@@ -72,10 +78,13 @@ def promote(
         confirm([f"The link '{name}' will stop copying {what} for good."], "Promote")
     with common.admin(bootstrap) as admin:
         call = partial(admin.promote_mirror, name, topics or (), allow_members=allow_members)
-        report = _result(partial(call, validate_only=not executed))
-    if report.obstacles and not report.topics and not json_output:
+        report = _result(partial(call, keep_offsets=keep_offsets, validate_only=not executed))
+    earlier = {*report.earlier}
+    new = tuple(one for one in report.topics if one.name not in earlier)
+    if report.obstacles and not new and not json_output:
         note("Nothing was promoted, and the link continues as before.")
-    _end(report, _switch_lines(report, executed), executed, json_output)
+    shown = replace(report, topics=new) if new or report.obstacles else report
+    _end(report, _switch_lines(shown, executed), executed, json_output)
 
 
 def failover(
@@ -193,7 +202,7 @@ def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
     if failed_over := [one for one in report.topics if one.is_failover]:
         yield from _loss_lines(failed_over)
         yield from _retention_lines(failed_over, executed)
-    elif not report.obstacles:
+    elif not report.obstacles and report.topics[0].name not in report.earlier:
         yield "The source stood still, and every record has arrived."
     if executed and not report.obstacles:
         yield "Start the clients with this cluster's address."
@@ -230,6 +239,7 @@ def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
 
 
 def _retention_lines(topics: Sequence[PromotedTopic], executed: bool) -> Iterator[str]:
+    yield "Retention pauses in a copy, and deletes old records again once the topic is open."
     if retained := [one for one in topics if one.former_retention_ms is not None]:
         yield (
             f"These copies are outdated, so the failover {'has set' if executed else 'would set'} "

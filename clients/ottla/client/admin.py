@@ -738,6 +738,7 @@ class Admin(ClientContext):
         topics: Sequence[str] = (),
         *,
         allow_members: bool = False,
+        keep_offsets: bool = False,
         validate_only: bool = False,
     ) -> SwitchReport:
         """Open copies for writes, if they equal a source that stands still. SwitchError."""
@@ -748,6 +749,7 @@ class Admin(ClientContext):
             topics,
             validate_only=validate_only,
             allow_members=allow_members,
+            keep_offsets=keep_offsets,
         )
 
     def fail_over_mirror(

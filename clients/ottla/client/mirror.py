@@ -109,8 +109,11 @@ def switch(
     *,
     validate_only: bool,
     allow_members: bool = False,
+    keep_offsets: bool = False,
 ) -> SwitchReport:
-    request = SwitchRequest(name=name, topics=tuple(topics), allows_members=allow_members)
+    request = SwitchRequest(
+        name=name, topics=tuple(topics), allows_members=allow_members, keeps_offsets=keep_offsets
+    )
     report = ask(cluster, Action(action), request, SwitchReport, validate_only=validate_only)
     if report.obstacles:
         raise SwitchError(report)

@@ -16,6 +16,8 @@ class SwitchRequest:
     """Names. Empty: the whole link."""
     allows_members: bool = False
     """Whether a group with unread records may still have members at the source."""
+    keeps_offsets: bool = False
+    """Whether a group that has consumed here may have other offsets than at the source."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,6 +62,8 @@ class PromotedTopic:
 class SwitchReport:
     topics: tuple[PromotedTopic, ...] = ()
     """The chosen topics that are promoted, or that a dry run would promote."""
+    earlier: tuple[str, ...] = ()
+    """Those of `topics` that were open before this call."""
     obstacles: tuple[str, ...] = ()
     """Why the switch is refused or not complete, each with its remedy."""
     notes: tuple[str, ...] = ()

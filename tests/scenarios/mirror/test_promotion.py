@@ -3,6 +3,7 @@
 import itertools
 
 import confluent_kafka as ck
+import pytest
 
 from tests.support.mirror.switching import (
     assert_read_only,
@@ -60,6 +61,29 @@ def test_a_topic_that_is_still_written_is_refused_and_another_is_promoted_alone(
     assert target.observer.write(name, "d") == [3]
     assert_read_only(target, busy)
     mirror_pair.assert_equal(busy)
+    assert f"Opened 1 topic ({busy})" in target.well("mirror", "promote", name).output
+
+
+@pytest.mark.parametrize("has_moved", [False, True])
+def test_a_trial_read_does_not_make_a_group_skip_records(mirror_pair, has_moved):
+    name, target = mirrored(mirror_pair), mirror_pair.target
+    with mirror_pair.source.admin() as there, target.admin() as here:
+        here.set_offsets(name, {(name, 0): 3})
+        there.set_offsets(name, {(name, 0): 1})
+        assert "--keep-offsets" in target.ottla("mirror", "promote", name, "--dry-run").error
+        assert f"group '{name}' has consumed here" in refusal(target, name)
+        if not has_moved:
+            here.delete_groups([name])
+    target.well("mirror", "promote", name, *["--keep-offsets"] * has_moved)
+    assert target.observer.committed(name) == {(name, 0): 3 if has_moved else 1}
+
+
+def test_a_promotion_names_what_the_link_leaves_out(mirror_pair):
+    name, other = mirrored(mirror_pair), mirror_pair.source.fresh_topic("a")
+    mirror_pair.target.well("mirror", "update", name, "--exclude-group", "billing")
+    output = mirror_pair.target.well("mirror", "promote", name).output
+    assert other in output
+    assert "excludes the groups billing" in output
 
 
 def test_a_group_that_still_commits_is_named(mirror_pair):
@@ -104,5 +128,19 @@ def test_a_forgotten_producer_at_the_source_is_reported_also_after_a_restart(mir
     (problem,) = wait_until(lambda: status(target, name).problems)
     assert f"2 records beyond the switch in 1 topic ({name})" in problem
     assert "beyond the switch" in target.ottla("doctor").output
-    assert "2 records beyond the switch" in target.well("mirror", "promote", name).output
+    repeated = target.well("mirror", "promote", name).output
+    assert "2 records beyond the switch" in repeated
+    assert "has arrived" not in repeated
     assert values(target, name) == b"abcdefg"
+
+
+def test_a_topic_that_the_source_receives_after_the_promotion_is_reported(mirror_pair):
+    name, source, target = mirrored(mirror_pair), mirror_pair.source, mirror_pair.target
+    target.well("mirror", "promote", name)
+    source.fresh_topic(name)  # it stays empty
+    new = source.fresh_topic(name)
+    source.observer.write(new, "x")
+    (problem,) = wait_until(lambda: status(target, name).problems)
+    assert f"1 topic ({new}) without a copy" in problem
+    target.well("mirror", "update", name, "--exclude-topic", new)
+    wait_until(lambda: not status(target, name).problems)

@@ -73,7 +73,7 @@ class Broker(MirrorContext):
             await self.hooks[self.steps]()
 
     async def final_sync(self, topics):
-        return []
+        return [], set()
 
     async def offsets(self, partitions, spec=OffsetSpec.LATEST, isolation=None):
         bound = "end" if spec is OffsetSpec.LATEST else "start"
@@ -326,7 +326,7 @@ async def test_a_log_with_the_same_end_and_other_records_is_set_aside_only_with_
         kept, broker.hooks[4] = target.records(), kill
         with pytest.raises(Killed):
             await broker.reverse()
-        assert "--set-aside" in (await broker.reverse()).obstacles[0]
+        assert "or recreated; --set-aside" in (await broker.reverse()).obstacles[0]
         assert target.records() == kept
         assert not (await broker.reverse(sets_aside=True)).obstacles
         assert broker.state.topics[TOPIC_ID].name == "diverged-1.topic"
