@@ -130,7 +130,7 @@ class Failover:
             note = with_tails(note_of(topics[name]), by_topic[name], doubtful_ms)
             own = context.state.configs.get((TOPIC, name), {})
             config = LogConfig.from_topic_configs({**defaults, **own})
-            if _is_outdated(by_topic[name], config, timestamp_ms):
+            if _is_outdated(note, by_topic[name], config, timestamp_ms):
                 note = replace(note, former_retention_ms=config.retention_ms)
             measured[name] = noted(topics[name], MirrorState.PROMOTING, note)
         return measured, faults
@@ -155,16 +155,18 @@ def unaborted(tail: Tail) -> str:
     return "a transaction is still open" if tail.open_count else uncommitted(tail)
 
 
-def _is_outdated(tails: Sequence[Tail], config: LogConfig, timestamp_ms: int) -> bool:
-    """Whether the copy has been behind for half of its retention.
+def _is_outdated(
+    note: PromotedTopic, tails: Sequence[Tail], config: LogConfig, timestamp_ms: int
+) -> bool:
+    """Whether the copy has stopped, or has been behind for half of its retention.
 
-    Retention resumes when the topic opens. It would delete most records of what may be the only
+    Retention resumes when the topic opens. It could delete most records of what may be the only
     copy, before a consumer can read them.
     """
     times = [one.complete_timestamp_ms for one in tails if one.start_offset < one.end_offset]
     if not times or not config.deletes or config.retention_ms is None:
         return False
-    return timestamp_ms - max(times) > config.retention_ms / 2
+    return bool(note.stop_reason) or timestamp_ms - max(times) > config.retention_ms / 2
 
 
 def _complete_ms(tails: Collection[Tail]) -> int:

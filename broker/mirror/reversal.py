@@ -25,13 +25,15 @@ from broker.mirror.late_writes import read_promotion
 from broker.mirror.source import Source, SourceError, lacks_right
 from broker.mirror.switch_state import Refused, cause_of, chosen, in_state, refuse, store
 from broker.mirror.tails import Tail, Tails, sentences, uncommitted
-from broker.mirror.topics import is_selected, new_mirrors
+from broker.mirror.topics import is_selected, new_mirrors, read_settings
 from controller.mirror_commands import check_link
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from controller.state import INTERNAL_TOPICS, ClusterState
+from ottla.client.cluster import Cluster
 from ottla.client.errors import sentence
 from ottla.client.leaders import TopicPartition
-from ottla.client.model import OffsetSpec, TopicDescription
+from ottla.client.model import IsolationLevel, OffsetSpec, TopicDescription
+from ottla.client.offsets import list_offsets
 from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ErrorCode
 from ottla.core.mirror import LinkRequest
@@ -43,6 +45,7 @@ from ottla.core.mirror_switch import (
     ReverseRequest,
 )
 from ottla.core.problems import named
+from storage.config import LogConfig
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
@@ -222,6 +225,13 @@ class Reversal:
             start_offset = min(self._starts.get(key, 0), tail.end_offset)
             self._trimmed[tail.topic] += max(start_offset - tail.start_offset, 0)
             ends[tail.topic].append(tail.end_offset)
+        later = {
+            key: tail.start_offset
+            for key, tail in tails.items()
+            if tail.start_offset > self._starts.get(key, tail.start_offset)
+        }
+        timestamp_ms = self._context.clock.timestamp_ms()
+        incomplete = await self._source.call(_kept_below, later, timestamp_ms) if later else set()
         diverged, taken = {}, {*self._context.state.topic_ids, *self._originals}
         for name, one in topics.items():
             reason = cause_of(one)
@@ -231,6 +241,8 @@ class Reversal:
             # The copier would find this too, but only after it has trimmed the other partitions.
             if any(0 < end < start for end, start in zip(ends[name], starts, strict=False)):
                 reason = reason or "the other cluster has deleted records that this one lacks"
+            if name in incomplete:  # after a switch back, the other cluster would delete them too
+                reason = reason or "this cluster has deleted records that the other one keeps"
             if reason:
                 names = (f"{ASIDE_PREFIX}{n}.{name}"[:_NAME_LENGTH_MAX] for n in itertools.count(1))
                 aside_name = next(free for free in names if free not in taken)
@@ -315,6 +327,26 @@ class Reversal:
             obstacles=tuple(obstacles),
             notes=tuple(notes),
         )
+
+
+def _kept_below(
+    cluster: Cluster, starts: Mapping[TopicPartition, int], timestamp_ms: int
+) -> set[str]:
+    """The topics with records below `starts` that have not expired.
+
+    Expired ones are no difference, since each cluster deletes whole segments at its own time.
+    """
+    since_ms = {}
+    for name, settings in read_settings(cluster, sorted({name for name, _ in starts})).items():
+        if not isinstance(settings, str):
+            config = LogConfig.from_topic_configs(settings.values)
+            if config.deletes and config.retention_ms is not None:
+                since_ms[name] = max(timestamp_ms - config.retention_ms, 0)
+    wanted = {key: since_ms.get(key[0], OffsetSpec.EARLIEST) for key in starts}
+    found = list_offsets(cluster, wanted, IsolationLevel.READ_UNCOMMITTED)
+    return {
+        key[0] for key, one in found.items() if one.offset is not None and one.offset < starts[key]
+    }
 
 
 def _wrong_side(link: MirrorLink) -> Refused:

@@ -210,6 +210,23 @@ def test_a_log_that_is_set_aside_stays_readable_and_nothing_in_it_expires(mirror
     mirror_pair.reversed().assert_equal(name)
 
 
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_a_former_source_copies_what_it_has_deleted_unless_that_expired(mirror_pair, has_expired):
+    name, source, target = mirrored(mirror_pair), mirror_pair.source, mirror_pair.target
+    fail_over(target, name)
+    with source.admin() as admin:
+        admin.delete_records({(name, 0): 3})
+    if has_expired:
+        target.well("config", "set", "retention.ms=1", "--topic", name)
+        assert reverse(mirror_pair, name).continued == (name,)
+    else:
+        with pytest.raises(SwitchError, match="that the other one keeps"):
+            reverse(mirror_pair, name)
+        reverse(mirror_pair, name, sets_aside=True)
+        mirror_pair.reversed().wait_copied(name)
+        assert values(source, name) == b"abc"
+
+
 def test_two_clusters_never_follow_each_other(mirror_pair):
     name = mirrored(mirror_pair)
     for pair in (mirror_pair, mirror_pair.reversed()):

@@ -248,6 +248,14 @@ async def test_only_an_outdated_copy_loses_its_retention(policy, outage_seconds,
 
 
 @on_virtual_time
+async def test_a_copy_that_has_just_stopped_keeps_its_records_in_a_failover():
+    async with running() as (broker, target):
+        target.set_state(MirrorState.STOPPED, "the source was truncated")
+        assert not (await broker.switch("failover")).obstacles
+        assert target.partition().log.config.retention_ms is None
+
+
+@on_virtual_time
 async def test_a_failover_names_the_topics_that_have_no_copy():
     async with running() as (broker, _):
         broker.skipped["orders"] = "the link's user lacks a right"
