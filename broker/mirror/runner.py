@@ -146,6 +146,7 @@ class LinkRunner:
         self._has_listed = False
         self._ends: Movements[TopicPartition] = Movements()
         self._commits: Movements[tuple[str, str]] = Movements()
+        self._late_commits: Movements[tuple[str, str]] = Movements()
         self._clients: tuple[SourceClient, ...] | None = None
         self._clients_ms = 0
         self._search: asyncio.Task[None] | None = None
@@ -190,6 +191,7 @@ class LinkRunner:
                 tasks.create_task(self._repeat(self._sync_topics, TOPICS_INTERVAL_MS))
                 tasks.create_task(self._repeat(self._sync_groups, GROUPS_INTERVAL_MS))
                 tasks.create_task(self._repeat(self._watch_ends, ENDS_INTERVAL_MS))
+                tasks.create_task(self._watch_late_commits())
         finally:
             self._is_closed = True
             if self._search is not None:
@@ -292,6 +294,22 @@ class LinkRunner:
 
         await self._source("clients").call(read)
 
+    async def _watch_late_commits(self) -> None:
+        """The rounds of groups cover only the topics that are still copied."""
+
+        def read(cluster: Cluster, link: MirrorLink, names: set[str]) -> None:
+            found = read_groups(
+                cluster, link.selects_group, names.__contains__, checks_coordinators=False
+            )
+            self._late_commits.note(found.sums(), self._context.clock.now_ms())
+
+        while (link := self._context.state.mirror_links.get(self._name)) is not None:
+            names = self._topic_names() - mirroring(self._context, link.name).keys()
+            if names and link.syncs_groups and not link.is_paused:
+                with contextlib.suppress(ProtocolError):  # the source may be gone
+                    await self._source("clients").call(read, link, names)
+            await asyncio.sleep(ENDS_INTERVAL_MS / 1000)
+
     async def _find_clients(self) -> None:
         clock = self._context.clock
         try:
@@ -300,7 +318,8 @@ class LinkRunner:
                 find_clients,
                 self._topic_names(),
                 grown=self._ends.recent(clock.now_ms()),
-                committed=self._commits.recent(clock.now_ms()),
+                committed=self._commits.recent(clock.now_ms())
+                | self._late_commits.recent(clock.now_ms()),
                 timestamp_ms=clock.timestamp_ms(),
             )
             self._clients_ms = clock.now_ms()

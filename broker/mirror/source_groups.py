@@ -57,6 +57,14 @@ class SourceGroups:
     faults: list[str] = field(default_factory=list)
     """Why some offsets may be missing."""
 
+    def sums(self) -> dict[tuple[str, str], int]:
+        """By group and topic. They change while a group consumes."""
+        sums: dict[tuple[str, str], int] = {}
+        for group_id, commits in self.offsets.items():
+            for (name, _), (offset, _) in commits.items():
+                sums[group_id, name] = sums.get((group_id, name), 0) + offset
+        return sums
+
 
 def list_groups(
     cluster: Cluster, faults: list[str], *, checks_coordinators: bool = True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
@@ -13,7 +14,7 @@ import typer
 from ottla.cli import common, mirror_source, mirror_switch, mirror_view, units
 from ottla.cli.backup_view import counted
 from ottla.cli.common import BootstrapOption, JsonOption
-from ottla.cli.output import fail, print_json, say, suggest, visible
+from ottla.cli.output import fail, note, print_json, say, suggest, visible
 from ottla.cli.progress import ProgressLine, bar
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.client.target import find_target, warn_once
@@ -352,8 +353,13 @@ def delete(
     """Delete a link and its password. Its topics and their records stay."""
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
+        problems: Sequence[str] = ()
+        with contextlib.suppress(OttlaError):  # a broken link must be deletable
+            problems = admin.mirror_status(name).problems
         link = admin.delete_mirror(name, validate_only=not executed)
     _report(link, "delete", executed, json_output)
+    for sentence in problems:
+        note(visible(f"warning: {sentence}"))
 
 
 def _listed(patterns: Sequence[str] | None) -> tuple[str, ...] | None:

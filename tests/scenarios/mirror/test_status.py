@@ -1,5 +1,6 @@
 """What an operator sees of a link: status, verify, the doctor, metrics and the console."""
 
+import itertools
 import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -191,3 +192,21 @@ def test_a_link_from_a_named_cluster_changes_only_what_an_update_names(
         Pair(source, pair.target).assert_equal("n1", "n2")
         ottla("mirror failover n --yes")
         ottla("mirror delete n")
+
+
+def test_what_happens_at_the_source_after_a_promotion_is_reported(pair, ottla):
+    topic = pair.source.fresh_topic("after", partitions=1)
+    ottla(f"mirror create after --from {pair.source.bootstrap} --topic after*")
+    ottla("mirror status after --wait --timeout 60")
+    ottla("mirror promote after")
+    offsets = itertools.count()
+    with pair.source.admin() as admin:
+
+        def is_listed():
+            admin.set_offsets("forgotten", {(topic, 0): next(offsets)})
+            return "forgotten" in ottla("mirror status after", None)
+
+        wait_until(is_listed)
+    pair.source.observer.write(topic, "a")
+    wait_until(lambda: "1 record beyond" in ottla("mirror status after", None))
+    assert "beyond the switch" in ottla("mirror delete after")
