@@ -205,7 +205,7 @@ class LinkRunner:
         Returns notes, and `CopiedGroups.kept`. Raises ProtocolError if anything is missing.
         """
         before = self._partition_counts(topics)
-        await run_coroutine(self._sync_topics())
+        await run_coroutine(self._sync_topics(topics))
         faults = [
             f"topic '{name}': {why}" for name, why in self.topic_errors.items() if name in topics
         ]
@@ -255,11 +255,11 @@ class LinkRunner:
                     break
                 await context.changed(left_ms)
 
-    async def _sync_topics(self) -> None:
+    async def _sync_topics(self, drained: Collection[str] = ()) -> None:
         async with self._topics_lock:
             link, source = self._context.link(self._name), self._source("topics")
             with self._reported("topics"):
-                plan = await self._topics.sync(link, source)
+                plan = await self._topics.sync(link, source, drained)
             for name in plan.skipped.keys() - self.skipped.keys():
                 logger.warning("mirror %s leaves out %r: %s", link.name, name, plan.skipped[name])
             self._plan = plan

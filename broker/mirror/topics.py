@@ -46,6 +46,10 @@ if TYPE_CHECKING:
 
 MISSING_MS_MIN: Final = 10_000
 """A broker of the source may lack a topic for this long, because its metadata is behind."""
+DELETING_ROUNDS_MIN: Final = 4
+DELETING_MS_MIN: Final = 9_000
+"""A setting that deletes more waits for both. The source may have returned with an older state,
+and the leaders need this time to stop its topics."""
 _TOPICS_PER_REQUEST: Final = 200
 _OWN_SETTING: Final = 1
 _METADATA_WITH_RIGHTS: Final = 8
@@ -221,9 +225,14 @@ class TopicSync:
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
         self._missing_since_ms: dict[str, int] = {}
+        self._delayed: dict[str, tuple[int, int]] = {}
+        """Since when, and for how many rounds in a row, a topic's new settings wait."""
 
-    async def sync(self, link: MirrorLink, source: Source) -> TopicPlan:
-        """Plan one round, and apply it."""
+    async def sync(
+        self, link: MirrorLink, source: Source, drained: Collection[str] = ()
+    ) -> TopicPlan:
+        """Plan one round, and apply it. The `drained` topics are known to equal the source's."""
+        delayed, self._delayed = self._delayed, {}
         admin, copies = self._context.admin, mirroring(self._context, link.name)
         listed = await self.list_topics(link, source)
         if stopped := self._to_stop(copies, listed):
@@ -234,6 +243,16 @@ class TopicSync:
         for some in (schemas, [one for one in plan.new if one not in schemas]):
             for name, error in (await admin.create_topics(link.name, some)).items():
                 plan.skipped[name] = sentence(error)
+        now_ms = self._context.clock.now_ms()
+        for name in plan.followed.keys() - drained:
+            one, present = plan.followed[name], self._context.state.configs.get((TOPIC, name), {})
+            since_ms, rounds = delayed.get(name, (now_ms, 1))
+            is_early = rounds < DELETING_ROUNDS_MIN or now_ms - since_ms < DELETING_MS_MIN
+            if is_early and one.configs is not None and _deletes_more(one.configs, present):
+                self._delayed[name] = since_ms, rounds + 1
+                plan.followed[name] = replace(one, configs=None)
+                if not one.partition_count:
+                    del plan.followed[name]
         if plan.followed:  # the settings of a recreated topic could delete the former one's records
             latest = (await source.topics(plan.followed)).found
             plan.followed = {
@@ -361,6 +380,16 @@ class TopicSync:
                 continue
             stopped.append(replace(copy, state=MirrorState.STOPPED, reason=reason))
         return stopped
+
+
+def _deletes_more(new: Mapping[str, str], old: Mapping[str, str]) -> bool:
+    """Retention pauses in a copy, so a change that ends compaction never waits."""
+    before, after = (one.get("cleanup.policy", "") for one in (old, new))
+    if ("compact" in before) != ("compact" in after):
+        return "compact" in after
+    limits = [(int(new[key]), int(old.get(key, -1))) for key in _RETENTION]
+    is_shorter = any(limit >= 0 and not 0 <= former <= limit for limit, former in limits)
+    return is_shorter or ("delete" in after and "delete" not in before)
 
 
 def _replication_factor(topic: TopicDescription) -> int:

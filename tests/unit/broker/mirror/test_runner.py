@@ -16,6 +16,7 @@ from broker.mirror.monitor import Monitor
 from broker.mirror.source import SourceTopics
 from broker.mirror.source_groups import SourceGroups
 from broker.mirror.topics import SourceSettings, TopicSync
+from controller.state import TOPIC
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.virtual_time import on_virtual_time
@@ -28,6 +29,7 @@ class Source:
     def __init__(self):
         self.topic_id = self.next_topic_id = SOURCE
         self.offset, self.delays = 5, {}
+        self.settings = {"cleanup.policy": "compact"}
         self.fits = self.close = Mock()
 
     async def topics(self, names=None):
@@ -39,7 +41,7 @@ class Source:
     async def call(self, function, *args, **kwargs):
         await asyncio.sleep(self.delays.get(function.__name__, 0))
         return {
-            "read_settings": {"t": SourceSettings({"cleanup.policy": "compact"})},
+            "read_settings": {"t": SourceSettings(self.settings)},
             "read_groups": SourceGroups({"g": {("t", 0): (self.offset, "")}}),
         }.get(function.__name__, ())
 
@@ -136,7 +138,7 @@ async def test_a_link_whose_runner_has_failed_has_a_problem_and_no_lag(source):
 @on_virtual_time
 async def test_a_topic_that_is_recreated_during_a_round_changes_no_setting(source, topic_id, count):
     context, source.next_topic_id = Context(), topic_id
-    await TopicSync(context).sync(LINK, source)
+    await TopicSync(context).sync(LINK, source, ["t"])
     assert len(context.admin.follow.call_args.args[0]) == count
 
 
@@ -147,3 +149,24 @@ def test_a_group_whose_coordinator_moves_does_not_count_as_inactive(monkeypatch)
     with pytest.raises(ProtocolError) as raised:
         clients.find_clients(Mock(), ["t"], grown={}, committed={}, timestamp_ms=0)
     assert raised.value is error
+
+
+@pytest.mark.parametrize(
+    ("change", "rounds"),
+    [
+        ({"retention.ms": "4"}, 3),
+        ({"retention.bytes": "4"}, 3),
+        ({"cleanup.policy": "compact"}, 3),
+        ({"retention.ms": "6"}, 0),
+        ({"retention.ms": "-1"}, 0),
+    ],
+)
+@on_virtual_time
+async def test_only_a_setting_that_deletes_more_waits(source, change, rounds):
+    context = Context()
+    present = context.state.configs[TOPIC, "t"] = {"cleanup.policy": "delete", "retention.ms": "5"}
+    source.settings = present | change
+    async with running(runner.Runners(context)):
+        await asyncio.sleep(10)
+    sent = [bool(one.args[0]) for one in context.admin.follow.call_args_list]
+    assert sent.index(True) == rounds
