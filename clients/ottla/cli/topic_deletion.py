@@ -91,6 +91,8 @@ def delete(
         if execute and not is_explicit:
             _refuse_internal(bootstrap, names)
         deleted = _deleted_already(admin, names, topic_id) if purge else {}
+        if not execute or must_ask(yes):
+            _note_stopped_copies(bootstrap, names)
         if execute and must_ask(yes):
             confirm(_topics_to_go(admin, bootstrap, names, deleted), "Purge" if purge else "Delete")
         for name in names:
@@ -158,6 +160,15 @@ def _topics_to_go(
             with _looking(bootstrap) as quick:
                 size = f"up to {_counted(_record_count(quick, name, count), 'record')}"
             yield f"Topic {name}: {_counted(count, 'partition')}, {size}, and the groups' offsets"
+
+
+def _note_stopped_copies(bootstrap: str | None, names: Sequence[str]) -> None:
+    from ottla.core.mirror import STOPPED
+
+    for name in names:
+        with _looking(bootstrap) as admin:
+            if (mirror := admin.mirror_of(name)) and mirror.state == STOPPED:
+                note(f"Topic {name} is a stopped copy. Its source may no longer have its records.")
 
 
 def _note_undeletable(bootstrap: str | None, names: set[str]) -> None:

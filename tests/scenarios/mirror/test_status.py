@@ -93,6 +93,7 @@ def test_a_link_is_shown_while_it_follows_is_paused_and_stops(pair, ottla):
     ottla("topic create orders --partitions 2", at=source)
     ottla("mirror resume old")
     assert "mirror failover old --topic orders" in ottla("mirror status --wait --timeout 60", 1)
+    assert "is a stopped copy" in ottla("topic delete orders --dry-run")
     assert "the source has deleted it" in ottla("mirror verify old --timeout 0", 1)
     wait_until(lambda: 'ottla_node_problem{kind="mirror_stopped"} 1' in page("/metrics"))
 
