@@ -198,14 +198,17 @@ def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
             yield "The link has no topic to open."
         return
     topics = named("topic", [one.name for one in report.topics])
-    yield f"{'Opened' if executed else 'Would open'} {topics} for writes."
+    is_repeated = {one.name for one in report.topics} <= {*report.earlier}
+    verb = "Opened" if executed else "Would open"
+    yield f"{'An earlier switch opened' if is_repeated else verb} {topics} for writes."
     if failed_over := [one for one in report.topics if one.is_failover]:
         yield from _loss_lines(failed_over)
         yield from _retention_lines(failed_over, executed)
-    elif not report.obstacles and report.topics[0].name not in report.earlier:
+    elif not report.obstacles and not is_repeated:
         yield "The source stood still, and every record has arrived."
     if executed and not report.obstacles:
-        yield "Start the clients with this cluster's address."
+        condition = ", unless the other cluster was promoted since" if is_repeated else ""
+        yield f"Start the clients with this cluster's address{condition}."
 
 
 def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:

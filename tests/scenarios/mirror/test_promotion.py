@@ -131,6 +131,8 @@ def test_a_forgotten_producer_at_the_source_is_reported_also_after_a_restart(mir
     repeated = target.well("mirror", "promote", name).output
     assert "2 records beyond the switch" in repeated
     assert "has arrived" not in repeated
+    assert repeated.startswith("An earlier switch")
+    assert "unless the other cluster was promoted since" in repeated
     assert values(target, name) == b"abcdefg"
 
 
