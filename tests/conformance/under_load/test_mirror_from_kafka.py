@@ -180,7 +180,7 @@ def test_clients_switch_from_kafka_without_a_gap_or_a_repeat(kafka: Kafka, capsy
                 make_topic(kafka.bootstrap, "codecs", {"min.insync.replicas": "1"})
                 produce_all_codecs(kafka.bootstrap, "codecs", 20)
                 wait_copied(source, target, *COMPLETE, *COMPACTED)
-                shown = ottla.well("mirror", "status", LINK).output
+                shown = ottla.well("mirror", "status", LINK, "--wait").output
                 assert bank.GROUP in shown, shown
                 assert AUDITORS in shown, shown
             old.wait_for_transfers()  # the auditors are behind at the switch
