@@ -43,6 +43,8 @@ class Finding:
     is_split: bool = False
     """Whether the source of a link that has failed over responds, and does not follow."""
     is_reversed: bool = False
+    is_circular: bool = False
+    """Whether the source of a reversed link has forgotten its promotion, and follows again."""
     uncopied: frozenset[str] = frozenset()
     """The topics with records that a promoted link selects, and that have no copy."""
 
@@ -58,6 +60,13 @@ class LateWrites:
     def problems(self, name: str) -> Iterator[Problem]:
         """Only the runner of the link knows them."""
         found = self._findings.get(name, Finding())
+        if found.is_circular:
+            yield Problem(
+                ProblemKind.MIRROR_STOPPED,
+                f"the source of the mirror '{name}' was rolled back, and follows this cluster, so "
+                "neither accepts writes",
+                f"run 'ottla mirror failover {name}' here",
+            )
         if found.uncopied:
             yield Problem(
                 ProblemKind.MIRROR_SOURCE_WRITTEN,
@@ -95,21 +104,31 @@ class LateWrites:
 
     async def _look(self, link: MirrorLink, source: Source) -> None:
         topics = await Work(lambda: promoted(chosen(self._context.state, link.name)))
-        before = self._findings.get(link.name, Finding())
+        before, cluster_id = self._findings.get(link.name, Finding()), self._context.cluster_id
         try:
-            found = await source.call(_find, link, topics) if topics else Finding()
+            found = await source.call(_find, link, topics, cluster_id) if topics else Finding()
             if link.is_promoted and not found.is_reversed:
                 found = replace(found, uncopied=await self._uncopied(link, source))
+            elif link.generation and not link.is_promoted:
+                found = replace(found, is_circular=await self._is_circular(link, source))
         except SourceError:
-            found = replace(before, is_split=False)
+            found = replace(before, is_split=False, is_circular=False)
         self._findings[link.name] = found
         if (
             found.late_records.keys() - before.late_records.keys()
             or found.is_split > before.is_split
+            or found.is_circular > before.is_circular
             or found.uncopied - before.uncopied
         ):
             for problem in self.problems(link.name):
                 logger.error("%s", problem)
+
+    async def _is_circular(self, link: MirrorLink, source: Source) -> bool:
+        try:
+            other = await source.call(read_promotion, link.name)
+        except ProtocolError:  # the source may have deleted its link
+            return False
+        return _is_rolled_back(other, link, self._context.cluster_id)
 
     async def _uncopied(self, link: MirrorLink, source: Source) -> frozenset[str]:
         listed, state = await source.topics(), self._context.state
@@ -154,7 +173,18 @@ def late_records(
     return dict(+late)
 
 
-def _find(cluster: Cluster, link: MirrorLink, topics: Sequence[PromotedTopic]) -> Finding:
+def _is_rolled_back(other: LinkPromotion, link: MirrorLink, cluster_id: str) -> bool:
+    """Whether the source follows this cluster by a link from before the last reversal."""
+    return (
+        other.link.source_cluster_id == cluster_id
+        and other.generation < link.generation
+        and not (other.is_complete or other.topics)
+    )
+
+
+def _find(
+    cluster: Cluster, link: MirrorLink, topics: Sequence[PromotedTopic], cluster_id: str
+) -> Finding:
     listed, logs = read_logs(cluster, [one.name for one in topics])
     if not listed.found:
         return Finding()
@@ -162,7 +192,8 @@ def _find(cluster: Cluster, link: MirrorLink, topics: Sequence[PromotedTopic]) -
     copy = mirror.of_topic(cluster, min(listed.found))
     if link.is_promoted and copy is not None and copy.link == link.name:
         with contextlib.suppress(ProtocolError):  # without the right to ask, the warning stays
-            if read_promotion(cluster, link.name).generation > link.generation:
+            other = read_promotion(cluster, link.name)
+            if other.generation > link.generation or _is_rolled_back(other, link, cluster_id):
                 return Finding(is_reversed=True)
     ids = {name: topic.topic_id.hex() for name, topic in listed.found.items()}
     has_failed_over = any(one.is_failover and one.name in ids for one in topics)

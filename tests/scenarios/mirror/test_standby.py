@@ -1,5 +1,6 @@
 """Failover, reversal and the switch back between two clusters."""
 
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -263,3 +264,27 @@ def test_secure_clusters_switch_and_switch_back_by_the_steps_of_the_manual():
         pair.assert_equal(topic)
         secret = west.client_config["sasl.password"].encode()
         assert not [one for one in east.directory.glob("*/*.log") if secret in one.read_bytes()]
+
+
+def test_a_primary_that_is_rolled_back_to_a_standby_is_reported(tmp_path):
+    with two_clusters() as pair:
+        east, west, name = pair.source, pair.target, mirrored(pair)
+        node, snapshot = west.directory / "node-1", tmp_path / "snapshot"
+        west.stop_all()
+        shutil.copytree(node, snapshot)
+        west.start_all()
+        west.well("mirror", "status", name, "--wait")
+        west.well("mirror", "promote", name)
+        reverse(pair, name)
+        east.well("mirror", "status", name, "--wait")
+
+        west.stop_all()
+        shutil.rmtree(node)
+        shutil.copytree(snapshot, node)
+        west.start_all()
+        wait_until(lambda: "neither accepts writes" in str(status(east, name).problems))
+
+        east.well("mirror", "failover", name)
+        assert east.observer.write(name, "d") == [3]
+        pair.assert_equal(name)
+        wait_until(lambda: not status(east, name).problems, lambda: status(east, name).problems)
