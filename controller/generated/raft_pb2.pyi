@@ -58,6 +58,7 @@ class VoterStatus(_message.Message):
     HAS_CAUGHT_UP_FIELD_NUMBER: _builtins.int
     IS_LEADER_FIELD_NUMBER: _builtins.int
     WAITS_BECAUSE_FIELD_NUMBER: _builtins.int
+    HAS_JOINED_FIELD_NUMBER: _builtins.int
     directory_id: _builtins.bytes
     is_empty: _builtins.bool
     """The directory has never been a voter, and has neither a term nor an entry."""
@@ -67,6 +68,8 @@ class VoterStatus(_message.Message):
     is_leader: _builtins.bool
     waits_because: _builtins.str
     """From a leader: why the caller is no voter yet."""
+    has_joined: _builtins.bool
+    """A committed set of voters in this controller's own log names it."""
     @_builtins.property
     def voter_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The ids in controller.quorum.voters, ascending."""
@@ -81,10 +84,11 @@ class VoterStatus(_message.Message):
         has_caught_up: _builtins.bool = ...,
         is_leader: _builtins.bool = ...,
         waits_because: _builtins.str = ...,
+        has_joined: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory_id", b"directory_id", "has_caught_up", b"has_caught_up", "is_empty", b"is_empty", "is_leader", b"is_leader", "objection", b"objection", "voter_ids", b"voter_ids", "waits_because", b"waits_because"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory_id", b"directory_id", "has_caught_up", b"has_caught_up", "has_joined", b"has_joined", "is_empty", b"is_empty", "is_leader", b"is_leader", "objection", b"objection", "voter_ids", b"voter_ids", "waits_because", b"waits_because"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

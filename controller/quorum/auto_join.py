@@ -186,6 +186,7 @@ class AutoJoin:
             objection=NOT_ENABLED if self._policy is None else self._policy.objection,
             has_caught_up=engine.has_caught_up(),
             is_leader=engine.is_leading(),
+            has_joined=self._has_joined(),
         )
 
     def _admit(self, hello: raft_pb2.Hello, raft: Address) -> str:
@@ -201,6 +202,7 @@ class AutoJoin:
             or not _is_valid(raft)
         ):
             return "the request is not valid"
+        voters_index = self._engine.members.index
         known = self._engine.voter_set().get(node_id)
         if known is not None and known.directory_id == directory_id:
             return ""
@@ -216,8 +218,10 @@ class AutoJoin:
             return f"when the leader calls back, controller {node_id} {found}"
         if found.directory_id != directory_id:
             return f"{raft} leads to another process with node.id {node_id}"
+        if found.has_joined:  # the request was delayed
+            return "it has joined before, and was removed"
         node = VoterNode(directory_id, raft, internal if _is_valid(internal) else None)
-        self._post(Admit(node_id, node))
+        self._post(Admit(node_id, node, voters_index))
         return "" if known is None else f"voter {node_id} with another disk must stop first"
 
 

@@ -76,6 +76,8 @@ class Admit:
 
     node_id: int
     node: VoterNode
+    voters_index: int
+    """Of the set of voters at the request. After a change, the request could undo a removal."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -518,8 +518,9 @@ class VoterThread:
                 engine.changes.remove(
                     node_id, directory_id, now=now, deadline=now + timeout_seconds, done=done
                 )
-            case Admit(node_id, node):
-                engine.changes.admit(node_id, node, library.now())
+            case Admit(node_id, node, voters_index):
+                if voters_index == engine.members.index:
+                    engine.changes.admit(node_id, node, library.now())
             case CreateQuorum(voters):
                 engine.create_quorum(voters)
             case Describe(describe):

@@ -16,11 +16,13 @@ from controller.callers import WARNINGS_MAX
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum import auto_join, dialing, voter_changes
 from controller.quorum.bootstrap import format_joiner, format_voter
+from controller.quorum.inbox import Admit
 from controller.quorum.listening import CALLS_MAX, RaftListener
 from controller.quorum.metadata_log import Leadership, NotLeader
 from controller.quorum.raft_log import RaftMetadataLog
 from controller.quorum.tls import PemContents, QuorumTls
 from controller.quorum.voter_set import VoterNode, VoterSet
+from controller.quorum.voter_thread import VoterThread
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.problems import ProblemKind
@@ -629,6 +631,15 @@ def test_empty_controllers_create_a_quorum_only_if_all_are_empty(tmp_path: Path)
 def test_a_controller_at_another_address_replaces_only_a_stopped_voter(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    admissions, post = [], VoterThread.post
+
+    def record(thread, event):
+        if isinstance(event, Admit):
+            admissions.append((thread, event))
+        return post(thread, event)
+
+    monkeypatch.setattr(VoterThread, "post", record)
+
     async def story() -> None:
         async with joining(tmp_path, secure=True) as voters:
             for one in (1, 2, 3):
@@ -654,6 +665,7 @@ def test_a_controller_at_another_address_replaces_only_a_stopped_voter(
             await voters.stop(node_id)
             removed = voters.start(node_id, "new")
             await async_wait_until(lambda: "is not a voter" in str(removed.silent_voters()))
+            post(*admissions[-1])  # a request to join that was delayed until after the removal
             (voters.addresses[4],) = _free_addresses(1)
             voters.tls[4] = _signed(Authority(tmp_path, "foreign"), "node-4")
             await _reports(_start_empty(voters, 4), "fails the TLS handshake")

@@ -47,6 +47,7 @@ NEW_DISK = b"n" * 16
         (JoinPolicy(), VoterStatus(directory_id=NEW_DISK), ""),
         (None, VoterStatus(directory_id=NEW_DISK), "the leader does not have"),
         (JoinPolicy(), VoterStatus(directory_id=b"o" * 16), "leads to another process"),
+        (JoinPolicy(), VoterStatus(directory_id=NEW_DISK, has_joined=True), "was removed"),
         (JoinPolicy(), "does not respond", "when the leader calls back"),
     ],
 )
