@@ -27,7 +27,7 @@ from storage.lookups import when_cached
 from storage.time_slicing import Work, paced
 
 if TYPE_CHECKING:
-    from broker.replication.cold_reads import SliceReader
+    from broker.replication.leader.cold_reads import SliceReader
     from storage.log import Log, LogSlice
 
 RETRY_MS: Final = 1_000

@@ -17,7 +17,7 @@ from storage.time_slicing import FREE_STEPS, pause
 from storage.vfs import read_cached_into
 
 if TYPE_CHECKING:
-    from broker.replication.cold_reads import SliceReader
+    from broker.replication.leader.cold_reads import SliceReader
 
 STEP_BYTES: Final = 128 * 1024
 """A slow upload pauses after this much. A whole extent at once would take 15 ms from producers."""

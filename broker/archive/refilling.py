@@ -33,7 +33,7 @@ from broker.archive.membership import ForeignArchive, OlderArchive
 from broker.archive.refill_copy import RefillCopy, epochs_of, tail_offset
 from broker.archive.refill_transactions import abort_finished
 from broker.archive.selection import wants_backup
-from broker.replication.partition_machine import Role
+from broker.replication.state.partition_machine import Role
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.problems import Problem, ProblemKind, named
 from storage.archive.store import ArchiveError, DamagedObject
@@ -43,7 +43,7 @@ from storage.directory import StopState
 if TYPE_CHECKING:
     from broker.archive.cuts import Call
     from broker.archive.remote import RemoteTier
-    from broker.replication.cold_reads import SliceReader
+    from broker.replication.leader.cold_reads import SliceReader
     from broker.replication.replica import Replica
     from controller.state import PartitionMetadata
     from ottla.core.clock import Clock

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from broker.common.settings.archive import ArchiveSettings
     from broker.control.client import ControllerClient
     from broker.control.metadata_cache import MetadataCache
-    from broker.replication.cold_reads import SliceReader
+    from broker.replication.leader.cold_reads import SliceReader
     from broker.replication.manager import ReplicaManager
     from ottla.core.clock import Clock
     from storage.generated.archive_pb2 import RestorePoint

@@ -30,7 +30,7 @@ from storage.lookups import when_cached
 from storage.time_slicing import ITEMS_PER_TURN, Work, paced
 
 if TYPE_CHECKING:
-    from broker.replication.cold_reads import SliceReader
+    from broker.replication.leader.cold_reads import SliceReader
     from broker.replication.partition import Partition
     from storage.log import Log, LogSlice
 

@@ -15,7 +15,7 @@ from broker.control.commands import ask
 from broker.mirror.partition_copy import MISSED_DELETIONS, CopyReport, PartitionCopy
 from broker.mirror.routing import Router
 from broker.mirror.source import Source
-from broker.replication.record_deletion import advance_start, needs_floor
+from broker.replication.leader.record_deletion import advance_start, needs_floor
 from broker.replication.throttle import UNLIMITED
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from ottla.core.errors import ProtocolError

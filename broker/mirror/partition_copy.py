@@ -12,7 +12,7 @@ from broker.mirror.batches import CannotCopy, Piece, fill_gap, first_offset, nex
 from broker.mirror.comparison import Comparison, compare
 from broker.mirror.cursor import COPY_ANEW, Action, Append, Compare, Cursor, FillGap, Span, Wait
 from broker.mirror.lag import Lag
-from broker.replication.copied_batches import append_copied, begin_at
+from broker.replication.leader.copied_batches import append_copied, begin_at
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition
 from storage.lookups import when_cached

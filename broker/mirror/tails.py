@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from broker.replication.copied_batches import abort_open_transactions
+from broker.replication.leader.copied_batches import abort_open_transactions
 from controller.mirror_state import MirroredTopic
 from ottla.client.leaders import TopicPartition
 from ottla.core.backup import from_json

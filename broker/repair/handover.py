@@ -22,7 +22,7 @@ from storage.examining import check_piece
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
     from broker.replication.compaction import CompactionContext
-    from broker.replication.leaving_logs import LeavingLogs
+    from broker.replication.logs.leaving_logs import LeavingLogs
     from broker.replication.replica import Replica
     from ottla.core.clock import Clock
     from storage.log import Log

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from broker.repair.attempt import Attempt, Failure, RangeChanged, describe
 from broker.repair.sources import ARCHIVE, Sources
 from broker.repair.status import RangeState, RangeStatus, RepairCounts
-from broker.replication.partition_machine import Role
+from broker.replication.state.partition_machine import Role
 from controller.rules import rules_of
 from controller.tasks import start_in
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING, Final
 
 from broker.common.long_lived import LongLived
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from broker.replication.folder_cleanup import Fate, FolderCleanup, fate_of
-from broker.replication.follower_stream import FollowerStreams
+from broker.replication.follower.follower_stream import FollowerStreams
+from broker.replication.health.missing_logs import MissingLogs
 from broker.replication.interfaces import IsrController, view_of
-from broker.replication.leaving_logs import LeavingLogs
-from broker.replication.missing_logs import MissingLogs
+from broker.replication.logs.folder_cleanup import Fate, FolderCleanup, fate_of
+from broker.replication.logs.leaving_logs import LeavingLogs
+from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.partition import Partition
-from broker.replication.partition_machine import PartitionMachine, Role
-from broker.replication.progress import BrokerView
 from broker.replication.replica import PartitionHost, Replica
-from broker.replication.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.settings import ReplicationSettings
+from broker.replication.state.partition_machine import PartitionMachine, Role
+from broker.replication.state.progress import BrokerView
 from broker.replication.throttle import throttled_in
 from broker.replication.traffic import TopicTraffic
 from controller.rules import rules_of

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from broker.common.direct_future import DirectFuture
-from broker.replication.partition_machine import PartitionMachine
+from broker.replication.state.partition_machine import PartitionMachine
 from ottla.core.errors import ErrorCode, ProtocolError
 
 

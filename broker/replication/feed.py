@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Protocol
 
-from broker.replication.frames import Buffer
+from broker.replication.stream.frames import Buffer
 from broker.replication.tail import RecentBatches, Tail, TailBudget
 from ottla.core.errors import ErrorCode
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-from broker.replication.progress import PartitionView
+from broker.replication.state.progress import PartitionView
 from controller.state import PartitionMetadata
 from ottla.core.identifiers import Uuid
 

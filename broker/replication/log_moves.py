@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from broker.replication.replica_logs import PartitionKey
+from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.throttle import Throttle
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -16,10 +16,11 @@ from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import ReplicaState
 from broker.replication.assigned_partitions import AssignedPartitions
 from broker.replication.compaction import CompactionContext
-from broker.replication.disk_delay import DiskDelay
-from broker.replication.disk_watch import DiskWatch
-from broker.replication.follower_stream import FollowerStream, FollowerStreams
+from broker.replication.follower.follower_stream import FollowerStream, FollowerStreams
 from broker.replication.group_commit import GroupCommit, LogStartCommit
+from broker.replication.health.disk_watch import DiskWatch
+from broker.replication.health.peer_watch import PeerWatch
+from broker.replication.health.replica_health import ReplicaHealth, disk_problems
 from broker.replication.interfaces import (
     IsrController,
     IsrProposal,
@@ -27,20 +28,19 @@ from broker.replication.interfaces import (
     RemoteTier,
     view_of,
 )
-from broker.replication.isr import IsrChange
+from broker.replication.leader.service import ReplicationService
 from broker.replication.log_moves import LogMoves
+from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.partition import Partition
-from broker.replication.partition_machine import REFUSAL_PAUSE_MS
-from broker.replication.peer_watch import PeerWatch
 from broker.replication.replica import Replica
-from broker.replication.replica_health import ReplicaHealth, disk_problems
-from broker.replication.replica_logs import PartitionKey, ReplicaLogs
-from broker.replication.service import ReplicationService
 from broker.replication.settings import ReplicationSettings
+from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.isr import IsrChange
+from broker.replication.state.partition_machine import REFUSAL_PAUSE_MS
+from broker.replication.stream.transport import Dial, call_dial
 from broker.replication.tail import TailBudget
 from broker.replication.throttle import Throttle
 from broker.replication.traffic import TopicTraffic
-from broker.replication.transport import Dial, call_dial
 from broker.replication.without_archive import NoRemoteTier
 from controller.rules import rules_of
 from controller.state import PartitionMetadata, TopicMetadata

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NoReturn
 
 from broker.replication.interfaces import Admission, Appended
-from broker.replication.partition_machine import Role
 from broker.replication.replica import Replica
+from broker.replication.state.partition_machine import Role
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.control import end_transaction_batch

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Protocol
 
 from broker.replication.commit_futures import CommitFutures, Waiter
 from broker.replication.compaction import CompactionContext, ReplicaCompaction
-from broker.replication.disk_delay import DiskDelay
 from broker.replication.feed import ReplicaFeed
 from broker.replication.interfaces import Admission, FetchWaiter, LeadershipChange, RemoteTier
-from broker.replication.isr import (
+from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.isr import (
     BecameFollower,
     BecameLeader,
     Effect,
@@ -21,9 +21,9 @@ from broker.replication.isr import (
     WaitersFailed,
     WaitersReleased,
 )
-from broker.replication.partition_machine import PartitionMachine, Role
-from broker.replication.probation import Probation
-from broker.replication.progress import BrokerView, PartitionView
+from broker.replication.state.partition_machine import PartitionMachine, Role
+from broker.replication.state.probation import Probation
+from broker.replication.state.progress import BrokerView, PartitionView
 from broker.replication.tail import TailBudget
 from broker.replication.throttle import NOT_THROTTLED
 from broker.replication.traffic import TopicTraffic

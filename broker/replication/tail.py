@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import deque
 
-from broker.replication.frames import Buffer
+from broker.replication.stream.frames import Buffer
 from storage.slices import FRESH_MS
 
 PARTITION_BYTES_MAX = 4 * 1024 * 1024

@@ -44,10 +44,10 @@ from broker.coordinators.transactions.transaction_coordinator import (
     TransactionCoordinator,
 )
 from broker.repair.service import RepairService
-from broker.replication.cold_reads import ColdReads
+from broker.replication.health.unproven_replicas import UnprovenReplicas
+from broker.replication.leader.cold_reads import ColdReads
 from broker.replication.manager import ReplicaManager
 from broker.replication.remote_ends import HighWatermarkService, RemoteEnds
-from broker.replication.unproven_replicas import UnprovenReplicas
 from broker.server.settings import NodeSettings
 from broker.server.settings.exposure import RegistryAddress
 from broker.server.settings.live import LiveSettings

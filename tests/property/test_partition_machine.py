@@ -21,7 +21,7 @@ from hypothesis.stateful import (
     rule,
 )
 
-from broker.replication.isr import (
+from broker.replication.state.isr import (
     Effect,
     HighWatermarkMoved,
     IsrChange,
@@ -29,8 +29,8 @@ from broker.replication.isr import (
     WaitersFailed,
     WaitersReleased,
 )
-from broker.replication.partition_machine import PartitionMachine
-from broker.replication.progress import BrokerView, PartitionView
+from broker.replication.state.partition_machine import PartitionMachine
+from broker.replication.state.progress import BrokerView, PartitionView
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.examples import examples
 

@@ -29,12 +29,12 @@ from broker.control.errors import Superseded
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import BrokerIdentity, DirectoryReport, LogPosition, NewTopic
 from broker.control.settings import ControlSettings
-from broker.replication.isr import IsrChange
+from broker.replication.leader.service import Refused
+from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
-from broker.replication.replica_logs import PartitionKey
-from broker.replication.service import Refused
 from broker.replication.settings import ReplicationSettings
+from broker.replication.state.isr import IsrChange
 from controller.callers import PlaintextCaller
 from controller.state import Endpoint
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError

@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from broker.replication.partition import Partition
-from broker.replication.partition_machine import Role
+from broker.replication.state.partition_machine import Role
 from tests.simulation.ledger import Ledger
 
 if TYPE_CHECKING:

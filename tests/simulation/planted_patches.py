@@ -6,17 +6,19 @@ from dataclasses import replace
 from typing import Any
 
 import storage.log
-from broker.replication import isr_change, manager, subscription
+from broker.replication import manager
 from broker.replication.feed import ReplicaFeed, Subscriber
-from broker.replication.followed_partition import FollowedPartition
-from broker.replication.follower_session import FollowerSession
+from broker.replication.follower.followed_partition import FollowedPartition
+from broker.replication.follower.follower_session import FollowerSession
 from broker.replication.interfaces import Appended
-from broker.replication.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
-from broker.replication.leader_session import LeaderSession
+from broker.replication.leader import subscription
+from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
-from broker.replication.partition_machine import PartitionMachine
-from broker.replication.progress import FollowerProgress, PartitionView
-from broker.replication.truncation import Matched, Verdict, decide_verdict
+from broker.replication.state import isr_change
+from broker.replication.state.isr import CommittedIsr, IsrChange, PendingExpand, PendingShrink
+from broker.replication.state.partition_machine import PartitionMachine
+from broker.replication.state.progress import FollowerProgress, PartitionView
+from broker.replication.stream.truncation import Matched, Verdict, decide_verdict
 from controller import broker_commands, elections, partition_commands, quota_commands, service
 from controller.generated import metadata_pb2 as pb
 from controller.rules import rules_of

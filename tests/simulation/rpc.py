@@ -15,7 +15,7 @@ import grpc
 import grpc.aio
 
 from broker.common.internal.stream import StreamClosed
-from broker.replication.transport import Dial, ReplicaStream
+from broker.replication.stream.transport import Dial, ReplicaStream
 from controller.callers import PlaintextCaller
 from controller.generated import control_pb2 as pb
 from controller.service import ControllerService

@@ -17,7 +17,7 @@ import storage.manager
 import storage.write_queue
 import storage.writer
 from broker.control.requests import NewTopic
-from broker.replication import disk_delay, partition_machine
+from broker.replication.state import disk_delay, partition_machine
 from controller.settings import ControllerSettings
 from controller.upgrades import FIRST_RELEASE, THIS_RELEASE
 from ottla.core.errors import ErrorCode

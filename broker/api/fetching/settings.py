@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from broker.replication.replica_selector import RACK_AWARE
+from broker.replication.leader.replica_selector import RACK_AWARE
 from storage.setting_fields import setting
 
 

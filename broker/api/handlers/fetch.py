@@ -48,7 +48,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.common.fair_share import owner_of
 from broker.coordinators.runtime.responses import respond_when_done
-from broker.replication.replica_selector import ReadableReplica, preferred_replica
+from broker.replication.leader.replica_selector import ReadableReplica, preferred_replica
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.protocol.api import ApiKey

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
-from broker.replication.partition_machine import Role
 from broker.replication.remote_ends import Bounds, RemoteEnds
+from broker.replication.state.partition_machine import Role
 from ottla.core.identifiers import NIL_UUID
 from ottla.core.lag import lag_of
 

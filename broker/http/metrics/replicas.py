@@ -19,7 +19,7 @@ from broker.http.metrics.families import (
 )
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
-from broker.replication.partition_machine import Role
+from broker.replication.state.partition_machine import Role
 from broker.replication.traffic import TopicTraffic
 from controller.state import ClusterState
 from ottla.core.clock import Clock

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from broker.replication.record_deletion import delete_before
+from broker.replication.leader.record_deletion import delete_before
 from ottla.core.errors import ProtocolError
 
 if TYPE_CHECKING:

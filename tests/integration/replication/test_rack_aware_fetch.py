@@ -10,7 +10,7 @@ from typing import Any
 import confluent_kafka
 import pytest
 
-from broker.replication.replica_selector import RACK_AWARE
+from broker.replication.leader.replica_selector import RACK_AWARE
 from ottla.client.admin import Admin
 from ottla.local.plan import ClusterPlan, NodePlan
 from ottla.testing import Cluster

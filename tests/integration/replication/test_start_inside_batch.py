@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 
-from broker.replication.record_deletion import delete_before
+from broker.replication.leader.record_deletion import delete_before
 from broker.replication.settings import ReplicationSettings
 from tests.support.broker.replication_harness import (
     CLUSTER_ID,

@@ -9,9 +9,9 @@ from typing import Any
 from broker.api.handlers import delete_topics
 from broker.control.locator import Locator
 from broker.control.metadata_cache import CatchUp
-from broker.replication import folder_cleanup
-from broker.replication.folder_cleanup import Fate
-from broker.replication.followed_partition import FollowedPartition
+from broker.replication.follower.followed_partition import FollowedPartition
+from broker.replication.logs import folder_cleanup
+from broker.replication.logs.folder_cleanup import Fate
 from controller import broker_commands, service
 from controller.active_controller import ActiveController
 from ottla.core.errors import ConfigError

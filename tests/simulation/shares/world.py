@@ -10,8 +10,8 @@ from typing import Any
 from unittest import mock
 
 from broker.coordinators.runtime import runtime, shard
+from broker.replication.leader.record_deletion import delete_before
 from broker.replication.partition import Partition
-from broker.replication.record_deletion import delete_before
 from broker.shares.delivery import loaded, partition
 from broker.shares.state import client, pruning, wire
 from broker.shares.state.interfaces import ShareKey, state_partition

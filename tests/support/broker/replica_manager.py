@@ -12,7 +12,7 @@ from broker.control.metadata_cache import MetadataCache
 from broker.replication.interfaces import IsrProposal
 from broker.replication.manager import ReplicaManager
 from broker.replication.settings import ReplicationSettings
-from broker.replication.transport import ReplicaStream
+from broker.replication.stream.transport import ReplicaStream
 from controller.state import PartitionMetadata, PartitionsChanged, Record, TopicCreated
 from ottla.core.clock import ManualClock
 from tests.support.storage.memory_vfs import MemoryVfs

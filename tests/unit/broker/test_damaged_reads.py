@@ -12,7 +12,7 @@ from broker.archive import uploader
 from broker.coordinators.runtime import loading
 from broker.coordinators.runtime.runtime import LOADS_MAX, CoordinatorRuntime
 from broker.generated import archiving_pb2 as pb
-from broker.replication.cold_reads import ColdReads
+from broker.replication.leader.cold_reads import ColdReads
 from broker.shares.delivery import reading
 from ottla.core.errors import ErrorCode
 from ottla.record.build import build_batch

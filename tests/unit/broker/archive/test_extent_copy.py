@@ -8,7 +8,7 @@ from crc32c import crc32c
 
 from broker.archive import extent_copy
 from broker.archive.extent_copy import ExtentCopy, Pauses
-from broker.replication.cold_reads import ColdReads
+from broker.replication.leader.cold_reads import ColdReads
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import patch_offset_and_epoch

@@ -11,7 +11,7 @@ import pytest
 
 from broker.api.handlers import delete_records
 from broker.archive import planning
-from broker.replication.followed_partition import FollowedPartition
+from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.without_archive import NoRemoteTier
 from broker.shares.state.interfaces import DeadLetterCause, ShareKey
 from controller.state import GROUP, ConfigsChanged, Restore

@@ -15,7 +15,7 @@ from broker.archive import seeding
 from broker.archive.seeding import Seeder
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import ReplicaState
-from broker.replication.replica_logs import PartitionKey, ReplicaLogs
+from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from controller.state import (
     PartitionMetadata,
     PartitionsChanged,

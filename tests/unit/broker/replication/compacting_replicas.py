@@ -6,9 +6,9 @@ import asyncio
 from dataclasses import replace
 from itertools import count
 
-from broker.replication.follower_session import FollowerSession
-from broker.replication.progress import PartitionView
+from broker.replication.follower.follower_session import FollowerSession
 from broker.replication.settings import ReplicationSettings
+from broker.replication.state.progress import PartitionView
 from broker.replication.throttle import UNLIMITED, Throttle
 from controller.rules import RULES_FEATURE
 from ottla.record.batch import iter_headers, iter_records

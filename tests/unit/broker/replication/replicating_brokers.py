@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from itertools import count
 
-from broker.replication.disk_delay import DiskDelay
-from broker.replication.follower_session import FollowerSession
-from broker.replication.progress import PartitionView
+from broker.replication.follower.follower_session import FollowerSession
 from broker.replication.settings import ReplicationSettings
+from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.progress import PartitionView
 from broker.replication.throttle import Throttle
 from tests.unit.broker.replication.replication_support import Host, Woken, leader_session
 

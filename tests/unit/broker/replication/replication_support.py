@@ -7,18 +7,18 @@ from collections.abc import Callable, Mapping, Sequence
 
 from broker.common.internal.stream import StreamClosed
 from broker.control.metadata_cache import MetadataCache
-from broker.replication.cold_reads import Done, SliceReader
 from broker.replication.compaction import CompactionContext
-from broker.replication.disk_delay import DiskDelay
 from broker.replication.interfaces import LeadershipChange
-from broker.replication.isr import IsrChange
-from broker.replication.leader_session import LeaderSession
+from broker.replication.leader.cold_reads import Done, SliceReader
+from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
-from broker.replication.partition_machine import PartitionMachine
-from broker.replication.progress import BrokerView, PartitionView
+from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.isr import IsrChange
+from broker.replication.state.partition_machine import PartitionMachine
+from broker.replication.state.progress import BrokerView, PartitionView
+from broker.replication.stream.transport import ReplicaStream
 from broker.replication.tail import TailBudget
 from broker.replication.throttle import Throttle
-from broker.replication.transport import ReplicaStream
 from broker.replication.without_archive import NoRemoteTier
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError

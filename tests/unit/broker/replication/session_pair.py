@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import count
 
-from broker.replication.follower_session import FollowerSession
-from broker.replication.leader_session import LeaderSession
+from broker.replication.follower.follower_session import FollowerSession
+from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.throttle import UNLIMITED, Throttle

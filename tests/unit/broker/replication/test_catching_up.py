@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from broker.replication import frames, subscription
-from broker.replication.frames import Subscribe
-from broker.replication.leader_session import COLD_READS_MAX, LeaderSession
+from broker.replication.leader import subscription
+from broker.replication.leader.leader_session import COLD_READS_MAX, LeaderSession
+from broker.replication.stream import frames
+from broker.replication.stream.frames import Subscribe
 from ottla.core.errors import ErrorCode
 from storage.log import Log
 from tests.support.storage.page_cache import cold_at_first

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from broker.replication.commit_futures import CommitFutures
-from broker.replication.partition_machine import PartitionMachine
-from broker.replication.progress import PartitionView
+from broker.replication.state.partition_machine import PartitionMachine
+from broker.replication.state.progress import PartitionView
 from ottla.core.errors import ErrorCode, ProtocolError
 
 

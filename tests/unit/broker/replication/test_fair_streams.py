@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from broker.replication.send_queue import SHARED_MS
+from broker.replication.leader.send_queue import SHARED_MS
 from tests.unit.broker.replication.replicating_brokers import Brokers
 from tests.unit.broker.replication.replication_support import fill
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from broker.replication import frames
-from broker.replication.frames import Subscribe
-from broker.replication.leader_session import LeaderSession
-from broker.replication.partition import Partition
-from broker.replication.send_queue import (
+from broker.replication.leader.leader_session import LeaderSession
+from broker.replication.leader.send_queue import (
     ARRIVAL_MS_MAX,
     GATHER_BYTES,
     LATE_MS,
     QUIET_BYTES,
     UNAWAITED_BYTES,
 )
+from broker.replication.partition import Partition
+from broker.replication.stream import frames
+from broker.replication.stream.frames import Subscribe
 from tests.unit.broker.replication.replication_support import (
     TOPIC_ID,
     Host,

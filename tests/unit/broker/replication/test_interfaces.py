@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from broker.replication.interfaces import view_of
-from broker.replication.progress import PartitionView
+from broker.replication.state.progress import PartitionView
 from controller.state import PartitionMetadata
 
 

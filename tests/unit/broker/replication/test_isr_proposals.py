@@ -8,9 +8,9 @@ import pytest
 
 from broker.replication import manager
 from broker.replication.interfaces import IsrProposal, view_of
-from broker.replication.isr import IsrChange
 from broker.replication.manager import settle
 from broker.replication.partition import Partition
+from broker.replication.state.isr import IsrChange
 from controller.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.unit.broker.replication.replication_support import (

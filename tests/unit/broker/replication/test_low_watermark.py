@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from broker.replication.isr import Effect, WaitersFailed, WaitersReleased
-from broker.replication.partition_machine import PartitionMachine
-from broker.replication.progress import BrokerView, PartitionView
+from broker.replication.state.isr import Effect, WaitersFailed, WaitersReleased
+from broker.replication.state.partition_machine import PartitionMachine
+from broker.replication.state.progress import BrokerView, PartitionView
 from ottla.core.errors import ErrorCode, ProtocolError
 
 VIEW = PartitionView(1, 5, 10, (1, 2, 3), (1, 2, 3))

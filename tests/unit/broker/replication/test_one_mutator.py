@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 import broker
-from broker.replication.commit_waiters import LowWatermark
-from broker.replication.partition_machine import PartitionMachine
-from broker.replication.progress import FollowerProgress
+from broker.replication.state.commit_waiters import LowWatermark
+from broker.replication.state.partition_machine import PartitionMachine
+from broker.replication.state.progress import FollowerProgress
 
 ROOM = Path(broker.__path__[0])
 OWNERS = {

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from broker.replication.partition import Partition
-from broker.replication.partition_machine import PartitionMachine, Role
-from broker.replication.progress import PartitionView
+from broker.replication.state.partition_machine import PartitionMachine, Role
+from broker.replication.state.progress import PartitionView
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from tests.unit.broker.replication.replication_support import (

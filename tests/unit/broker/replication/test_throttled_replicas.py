@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from broker.replication import send_queue, subscription
+from broker.replication.leader import send_queue, subscription
 from broker.replication.partition import Partition
 from broker.replication.throttle import (
     BURST_MS,

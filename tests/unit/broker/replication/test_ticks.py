@@ -1,6 +1,6 @@
 import asyncio
 
-from broker.replication.sender import next_tick
+from broker.replication.stream.sender import next_tick
 from tests.support.virtual_time import on_virtual_time
 
 

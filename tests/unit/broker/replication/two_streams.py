@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import count
 from typing import cast
 
-from broker.replication.follower_session import FollowerSession, PartitionKey
-from broker.replication.follower_stream import FollowerStream, FollowerStreams
-from broker.replication.leader_session import LeaderSession
+from broker.replication.follower.follower_session import FollowerSession, PartitionKey
+from broker.replication.follower.follower_stream import FollowerStream, FollowerStreams
+from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.throttle import UNLIMITED, Throttle

@@ -8,7 +8,7 @@ import pytest
 
 from broker.api.handlers import delete_records
 from broker.replication.partition import Partition
-from broker.replication.progress import PartitionView
+from broker.replication.state.progress import PartitionView
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.delete_records_request import (

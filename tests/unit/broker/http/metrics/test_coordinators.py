@@ -14,7 +14,7 @@ from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from broker.http.metrics import coordinators as module
 from broker.http.metrics.coordinators import group_families, runtime_families, transaction_families
 from broker.http.metrics.families import LeftOut
-from broker.replication.partition_machine import Role
+from broker.replication.state.partition_machine import Role
 from tests.support.broker.metrics_page import values
 from tests.support.coordinators.transaction_driver import TransactionDriver
 

@@ -7,7 +7,7 @@ import pytest
 
 from broker.http.metrics import replicas as module
 from broker.http.metrics.replicas import open_transaction_families
-from broker.replication.partition_machine import Role
+from broker.replication.state.partition_machine import Role
 from ottla.core.clock import ManualClock
 from ottla.record.batch import read_header
 from storage.producers import ProducerState

@@ -8,7 +8,7 @@ import pytest
 from broker.http.metrics import replicas as module
 from broker.http.metrics.families import LeftOut
 from broker.http.metrics.replicas import replica_families, topic_families
-from broker.replication.partition_machine import Role
+from broker.replication.state.partition_machine import Role
 from broker.replication.traffic import TopicTraffic
 from tests.support.broker.metrics_page import values
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from broker.generated.shares_pb2 import DeadLetterBatch
-from broker.replication.record_deletion import delete_before
+from broker.replication.leader.record_deletion import delete_before
 from broker.shares.delivery.settings import DeadLetterSettings
 from broker.shares.state.interfaces import DeadLetterCause, ShareKey
 from controller.state import GROUP, ConfigsChanged

@@ -1,0 +1,236 @@
+"""Replication of one partition, on the follower."""
+
+from __future__ import annotations
+
+import logging
+
+from broker.replication.replica import Replica
+from broker.replication.state.disk_delay import NO_DELAY
+from broker.replication.stream.frames import Subscribe
+from broker.replication.stream.truncation import Diverging, decide_truncation, last_record_epoch
+from ottla.core.errors import ErrorCode, ProtocolError
+
+logger = logging.getLogger(__name__)
+
+
+class Diverged(Exception):
+    """The leader lacks the records from `first_offset` to `end_offset`, exclusive."""
+
+    def __init__(self, first_offset: int, end_offset: int) -> None:
+        super().__init__(f"offsets {first_offset} to {end_offset - 1}")
+
+
+class FollowedPartition:
+    """Applies the leader's batches and truncations to a follower's log.
+
+    The log is never truncated below its own high watermark (SAFETY rule 22). If the leader's
+    history requires that, the replica goes offline and its log is set aside (replica_logs.py).
+
+    The caller must pass only data of the current leader epoch. Log errors are ProtocolErrors:
+    KAFKA_STORAGE_ERROR for a full or failed disk.
+
+    FollowerSession sets at most one of `request` (subscribing), `subscription` (streaming) and
+    `retry_at_ms` (paused).
+    """
+
+    __slots__ = (
+        "acknowledged",
+        "leader_state",
+        "partition",
+        "reported_disk",
+        "request",
+        "retry_at_ms",
+        "retry_ms",
+        "rounds",
+        "subscription",
+        "unacknowledged",
+    )
+
+    def __init__(self, partition: Replica, retry_ms: int) -> None:
+        self.partition = partition
+        self.request: int | None = None
+        self.subscription: int | None = None
+        self.retry_at_ms: int | None = None
+        self.retry_ms = retry_ms
+        self.rounds = 0
+        """Truncations since the last subscription."""
+        self.unacknowledged = False
+        self.acknowledged: int | None = None
+        self.reported_disk = NO_DELAY
+        """The disk delay last sent to the leader."""
+        self.leader_state = (0, 0)
+        """The leader's latest (high watermark, log start offset)."""
+
+    @property
+    def saved_log_start_offset(self) -> int:
+        """The log start offset as saved on disk."""
+        return self.partition.machine.low_watermark.saved
+
+    def describe(self, broker_epoch: int) -> Subscribe:
+        """Build the SUBSCRIBE request, which describes this log to the leader (SAFETY rule 10)."""
+        partition = self.partition
+        log = partition.usable_log
+        return Subscribe(
+            partition.topic_id,
+            partition.index,
+            partition.leader_epoch,
+            broker_epoch,
+            log.log_end_offset,
+            last_record_epoch(log.epochs.entries, log.log_start_offset, log.log_end_offset),
+            self.saved_log_start_offset,
+            self.reported_disk,
+        )
+
+    def append(
+        self, position: int, batches: memoryview, high_watermark: int, log_start_offset: int
+    ) -> bool:
+        """Append whole batches that start at `position`, and note the leader's state.
+
+        Return False if `position` is not the log end offset. Raises DecodeError or ProtocolError
+        for invalid batches, or KAFKA_STORAGE_ERROR.
+        """
+        partition = self.partition
+        log = partition.usable_log
+        if position != log.log_end_offset:
+            return False
+        try:
+            log.append_as_follower(batches)
+            partition.traffic.replication_bytes_in += len(batches)
+        except ProtocolError as error:
+            if log.log_end_offset < position:  # the log was reset for a batch that then failed
+                partition.truncated()
+            partition.note_failure(error)
+            raise
+        if partition.flush_due:
+            partition.request_flush()
+        self.leader_state = (high_watermark, log_start_offset)
+        if not log.directory.writer.is_running:
+            self.apply_leader_state(high_watermark, log_start_offset)
+        return True
+
+    def append_placeholder(self, position: int, end_offset: int, leader_epoch: int) -> None:
+        """Append a placeholder for offsets that are damaged in the leader's log.
+
+        Raises OFFSET_OUT_OF_RANGE if `position` is not the log end offset, or KAFKA_STORAGE_ERROR.
+        """
+        partition = self.partition
+        log = partition.usable_log
+        if not log.log_end_offset == position < end_offset:
+            raise ProtocolError(ErrorCode.OFFSET_OUT_OF_RANGE, f"a placeholder at {position}")
+        try:
+            log.append_placeholder(end_offset, leader_epoch)
+        except ProtocolError as error:
+            partition.note_failure(error)
+            raise
+        if partition.flush_due:
+            partition.request_flush()
+
+    def apply_leader_state(self, high_watermark: int, log_start_offset: int) -> None:
+        """Adopt the leader's high watermark and log start offset, as far as this log is written.
+
+        The log start offset can be higher here, because retention also deletes on followers.
+        """
+        partition = self.partition
+        machine, log = partition.machine, partition.usable_log
+        self.leader_state = (high_watermark, log_start_offset)
+        if machine.on_leader_state(high_watermark, log.written_end_offset):
+            partition.moved()
+            log = partition.usable_log  # a reader that woke up can have found the log damaged
+        start_offset = min(log_start_offset, log.written_end_offset)
+        if start_offset > log.log_start_offset:
+            logger.info(
+                "%s-%d: deleting offsets %d to %d: the leader has deleted them",
+                partition.topic,
+                partition.index,
+                log.log_start_offset,
+                start_offset - 1,
+            )
+            log.advance_log_start(start_offset)
+        if log.log_start_offset > machine.low_watermark.saved:
+            partition.host.save_log_start(partition)
+
+    def truncate(self, diverging: Diverging) -> None:
+        """Truncate by leader epoch (KIP-101, KIP-279). Raises Diverged to keep committed data."""
+        partition = self.partition
+        log = partition.usable_log
+        end = log.log_end_offset
+        target = decide_truncation(diverging, log.epochs.entries, log.log_start_offset, end)
+        self._check_uncommitted(target)
+        logger.info(
+            "%s-%d: truncating from %d to %d; the leader ends epoch %d at %d (high watermark here "
+            "%d)",
+            partition.topic,
+            partition.index,
+            end,
+            target,
+            diverging.leader_epoch,
+            diverging.end_offset,
+            partition.high_watermark,
+        )
+        try:
+            if target < log.log_start_offset:
+                log.reset_to(target)
+            else:
+                log.truncate_to(target)
+        except ProtocolError as error:
+            partition.note_failure(error)
+            raise
+        partition.truncated()
+
+    def reset(self, log_start_offset: int) -> None:
+        """Empty the log and restart it at the leader's log start offset.
+
+        Raises Diverged if a record from there on may be committed. The leader has deleted the rest.
+        """
+        partition = self.partition
+        log = partition.usable_log
+        self._check_uncommitted(log_start_offset)
+        logger.info(
+            "%s-%d: the log [%d, %d) is out of the leader's range and starts anew at %d",
+            partition.topic,
+            partition.index,
+            log.log_start_offset,
+            log.log_end_offset,
+            log_start_offset,
+        )
+        try:
+            log.reset_to(log_start_offset)
+        except ProtocolError as error:
+            partition.note_failure(error)
+            raise
+        partition.truncated()
+
+    def replace_outdated(self, log_start_offset: int, *, keeps_copy: bool) -> None:
+        """Replace a log that has missed tombstones or markers with an empty one.
+
+        With `keeps_copy`, the controller is informed first, and the old log is set aside.
+        """
+        partition = self.partition
+        log = partition.usable_log
+        logger.warning(
+            "%s-%d is copied anew: it ends at offset %d, and its leader has removed later "
+            "tombstones or transaction markers",
+            partition.topic,
+            partition.index,
+            log.log_end_offset,
+        )
+        partition.host.compaction.outdated_count += 1
+        if keeps_copy:
+            partition.host.log_diverged(partition)
+            return
+        try:
+            log.note_clean_offset(0)  # first, so that the reset commits it
+            log.reset_to(log_start_offset)
+        except ProtocolError as error:
+            partition.note_failure(error)
+            raise
+        partition.truncated()
+
+    def _check_uncommitted(self, offset: int) -> None:
+        """Raise Diverged if a record from `offset` on may be committed."""
+        partition = self.partition
+        log = partition.usable_log
+        first = max(offset, log.log_start_offset)
+        end = log.log_end_offset if partition.is_unmatched else partition.high_watermark
+        if first < end:
+            raise Diverged(first, end)

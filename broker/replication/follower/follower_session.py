@@ -1,0 +1,487 @@
+"""The follower's state machine of a replication stream."""
+
+from __future__ import annotations
+
+import logging
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from typing import TypeAlias
+
+from broker.replication.compaction import LeaderLog, Report, continue_from
+from broker.replication.follower.followed_partition import Diverged, FollowedPartition
+from broker.replication.replica import Replica
+from broker.replication.settings import ReplicationSettings
+from broker.replication.state.disk_delay import SLOW_MS
+from broker.replication.stream import frames
+from broker.replication.stream.frames import Buffer
+from broker.replication.stream.truncation import Diverging
+from broker.replication.throttle import NOT_THROTTLED, Throttle
+from ottla.core.clock import Clock
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid
+from storage.compaction.deletions import Limits
+from storage.errors import DiskFull
+
+logger = logging.getLogger(__name__)
+
+RETRY_MS_MAX = 1_000
+STORAGE_RETRY_MS = 5_000
+"""The pause after a failed append, unless the disk is full."""
+REQUESTS_MAX = 250
+"""The limit on open SUBSCRIBE requests. Thousands at once would stall both event loops."""
+ROUNDS_MAX = 1_000
+"""The limit on consecutive truncations. Each drops at least an epoch, so more indicate a bug."""
+
+PartitionKey: TypeAlias = tuple[Uuid, int]
+
+
+class FollowerSession:
+    """The follower's protocol logic for one replication stream, without network I/O.
+
+    The follower appends only at its log end offset, and acknowledges only written data (in durable
+    mode: synced data). It ignores frames of unknown subscriptions (SAFETY rule 10).
+
+    Each partition cycles through these states:
+
+        ASKING ──subscribed──▶ STREAMING ──cancelled, gap, error──▶ PAUSED ──retry_at──▶ ASKING
+          │ ▲                                                          ▲
+          │ └──── diverging: cut by epoch; reset: start anew ────┐     │
+          └──────────────────────────────────────────────────────┴─refused
+
+    A follower with a full disk leaves the ISR, but subscribes periodically without receiving data.
+    It thus truncates, and learns the high watermark and the log start offset, which retention and
+    DeleteRecords need to free the disk.
+
+    A throttled replica (KIP-73) delays its acknowledgements while it catches up. The leader then
+    runs out of credit for it, while other partitions continue.
+
+    `wake` schedules a call of `next_message`, and `flush` makes it now. `elsewhere` moves a
+    partition to the other stream. Both streams share the ascending numbers of `requests`, and all
+    streams of this broker share `throttle`.
+    """
+
+    def __init__(
+        self,
+        leader_id: int,
+        *,
+        broker_epoch: Callable[[], int | None],
+        settings: ReplicationSettings,
+        clock: Clock,
+        wake: Callable[[], None],
+        requests: Iterator[int],
+        elsewhere: Callable[[Replica], None],
+        throttle: Throttle,
+        catch_up: bool = False,
+        flush: Callable[[], None] = lambda: None,
+    ) -> None:
+        self.leader_id = leader_id
+        self._broker_epoch = broker_epoch
+        self._settings = settings
+        self._clock = clock
+        self._wake = wake
+        self._flush = flush
+        self._lone: FollowedPartition | None = None
+        """The partition being written inline. It acknowledges at once, as no other is expected."""
+        self._followed: dict[PartitionKey, FollowedPartition] = {}
+        self._requests: dict[int, FollowedPartition] = {}
+        self._streaming: dict[int, FollowedPartition] = {}
+        self._paused: dict[FollowedPartition, None] = {}
+        self._unasked: OrderedDict[FollowedPartition, None] = OrderedDict()
+        """Partitions that wait until fewer than REQUESTS_MAX requests are open."""
+        self._unwritten: dict[FollowedPartition, None] = {}
+        """Partitions that subscribe once their queued writes are done."""
+        self._unacknowledged: list[FollowedPartition] = []
+        self._request_numbers = requests
+        self._elsewhere = elsewhere
+        self._throttle = throttle
+        self._catch_up = catch_up
+        self._out = bytearray()
+        self._sent_ms = clock.now_ms()
+
+    @property
+    def streaming_count(self) -> int:
+        return len(self._streaming)
+
+    @property
+    def paused(self) -> bool:
+        """Whether a paused partition waits for its retry in `on_tick`."""
+        return bool(self._paused)
+
+    def follow(self, partition: Replica) -> None:
+        """Subscribe to a partition, replacing any earlier subscription."""
+        key = (partition.topic_id, partition.index)
+        self.unfollow(key)
+        followed = FollowedPartition(partition, self._settings.retry_ms)
+        self._followed[key] = followed
+        self._ask(followed)
+
+    def leave_full(self) -> None:
+        """Pause the partitions on full disks, and notify the leader so that it does not wait."""
+        for followed in [*self._followed.values()]:
+            if not followed.partition.full:
+                continue
+            if followed.subscription is not None:
+                self._cannot_append(followed)
+            elif followed.request is not None:
+                self._pause(followed, RETRY_MS_MAX, tell=True)
+
+    def unfollow(self, key: PartitionKey) -> None:
+        followed = self._followed.pop(key, None)
+        if followed is not None:
+            self._leave(followed, tell=True)
+
+    # ---- from the leader
+
+    def receive(self, message: Buffer) -> None:
+        """Handle a message from the leader. Raises DecodeError on a protocol violation."""
+        for kind, number, body in frames.iter_frames(message):
+            if kind == frames.DATA:
+                if (followed := self._streaming.get(number)) is not None:
+                    self._data(followed, body)
+            elif kind == frames.STATE:
+                if (followed := self._streaming.get(number)) is not None:
+                    self._state(followed, *frames.unpack(frames.STATE_BODY, body))
+            elif kind == frames.SUBSCRIBED:
+                self._subscribed(number, body)
+            elif kind == frames.COMPACTION_LIMITS:
+                self._limits(number, Limits(*frames.unpack(frames.LIMITS_BODY, body)))
+            elif kind == frames.CANCELLED:
+                if (followed := self._streaming.get(number)) is not None:
+                    self._pause(followed, self._settings.retry_ms, tell=False)
+            elif kind == frames.DAMAGED:
+                if (followed := self._streaming.get(number)) is not None:
+                    self._damaged(followed, *frames.unpack(frames.DAMAGED_BODY, body))
+            elif kind == frames.OTHER_STREAM:
+                if (followed := self._streaming.get(number)) is not None:
+                    self._leave(followed, tell=False)
+                    self._elsewhere(followed.partition)
+            elif kind in (frames.DIVERGING, frames.RESET, frames.REFUSED):
+                self._not_admitted(kind, number, body)
+        if self._unacknowledged:
+            self._acknowledge()
+        if self._unasked:
+            self._ask_more()
+        idle_ms = self._clock.now_ms() - self._sent_ms
+        if not self._out and idle_ms >= self._settings.keepalive_ms // 2:
+            # A response, not a timer: it proves to the leader that both directions work.
+            self._tell(frames.frame(frames.HEARTBEAT, 0))
+
+    def _data(self, followed: FollowedPartition, body: memoryview) -> None:
+        prefix = frames.DATA_PREFIX
+        if len(body) < prefix.size:
+            raise DecodeError(f"a data frame of {len(body)} bytes")
+        position, high_watermark, log_start = prefix.unpack_from(body)
+        batches = body[prefix.size :]
+        partition = followed.partition
+        try:
+            fits = followed.append(position, batches, high_watermark, log_start)
+        except (ProtocolError, DecodeError) as error:
+            self._failed(followed, error)
+            return
+        if not fits:
+            self._leave(followed, tell=True)
+            self._ask(followed)
+            return
+        if self._is_throttled(partition):
+            self._throttle.take(len(batches), self._clock.now_ms())
+        writer = partition.usable_log.directory.writer
+        if writer.is_running:
+            self._lone = followed
+            writer.write_if_alone()
+            self._lone = None
+        else:
+            self._note_progress(followed)
+
+    def _damaged(
+        self, followed: FollowedPartition, position: int, end_offset: int, leader_epoch: int
+    ) -> None:
+        if self._guarded(
+            followed, lambda: followed.append_placeholder(position, end_offset, leader_epoch)
+        ):
+            self._note_progress(followed)
+
+    def _is_throttled(self, partition: Replica) -> bool:
+        throttled = partition.throttled
+        if throttled is NOT_THROTTLED:
+            return False
+        node_id = self._settings.node_id
+        return throttled.takes(node_id) and node_id not in partition.isr
+
+    def _subscribed(self, request: int, body: memoryview) -> None:
+        body, rest = body[: frames.SUBSCRIBED_BODY.size], body[frames.SUBSCRIBED_BODY.size :]
+        number, high_watermark, log_start = frames.unpack(frames.SUBSCRIBED_BODY, body)
+        leader_log = LeaderLog(*frames.unpack(frames.LEADER_LOG, rest)) if rest else LeaderLog()
+        followed = self._requests.pop(request, None)
+        if followed is None:
+            self._tell(frames.frame(frames.UNSUBSCRIBE, number))
+            return
+        followed.request = None
+        followed.subscription = number
+        try:
+            if not continue_from(followed.partition.usable_log, leader_log.removed):
+                self._outdated(followed, leader_log, log_start)
+                return
+        except ProtocolError as error:
+            self._failed(followed, error)
+            return
+        followed.retry_ms = self._settings.retry_ms
+        followed.rounds = 0
+        followed.acknowledged = None
+        self._streaming[number] = followed
+        self._report_disk(followed)
+        self._state(followed, high_watermark, log_start)
+        if followed.partition.full and followed.subscription is not None:
+            self._cannot_append(followed)
+        elif followed.partition.durable:
+            followed.partition.request_flush()
+        else:
+            self._note_progress(followed)
+
+    def _outdated(self, followed: FollowedPartition, leader_log: LeaderLog, log_start: int) -> None:
+        """Replace a log that may have missed a tombstone or marker, once safe (compaction.py)."""
+        self._leave(followed, tell=True)
+        if leader_log.may_have_damage:
+            self._pause(followed, RETRY_MS_MAX, tell=False)
+        elif _is_writing(followed.partition):
+            self._unwritten[followed] = None
+        elif leader_log.is_follower_eligible or followed.partition.is_unmatched:
+            self._pause(followed, STORAGE_RETRY_MS, tell=False)
+            followed.replace_outdated(log_start, keeps_copy=True)
+        else:
+            followed.replace_outdated(log_start, keeps_copy=False)
+            self._ask(followed)
+
+    def _limits(self, number: int, limits: Limits) -> None:
+        def send(report: Report) -> None:
+            if number in self._streaming:
+                body = frames.COMPACTED_BODY.pack(*report)
+                self._tell(frames.frame(frames.COMPACTED, number, body))
+
+        if (followed := self._streaming.get(number)) is not None:
+            followed.partition.compaction.on_limits(limits, send)
+
+    def _state(self, followed: FollowedPartition, high_watermark: int, log_start: int) -> None:
+        try:
+            followed.apply_leader_state(high_watermark, log_start)
+        except ProtocolError as error:
+            self._failed(followed, error)
+
+    def _not_admitted(self, kind: int, request: int, body: memoryview) -> None:
+        followed = self._requests.pop(request, None)
+        if followed is None:
+            return
+        followed.request = None
+        if kind == frames.REFUSED:
+            (code,) = frames.unpack(frames.CODE_BODY, body)
+            logger.debug("broker %d refuses %r: %d", self.leader_id, followed.partition, code)
+            followed.retry_ms = min(2 * followed.retry_ms, RETRY_MS_MAX)
+            self._pause(followed, followed.retry_ms, tell=False)
+            return
+        if _is_writing(followed.partition):  # a truncation would wait for the disk
+            self._unwritten[followed] = None
+            return
+        followed.rounds += 1
+        if followed.rounds > ROUNDS_MAX:
+            raise DecodeError(f"no end of truncations of {followed.partition!r}")
+        if kind == frames.DIVERGING:
+            diverging = Diverging(*frames.unpack(frames.DIVERGING_BODY, body))
+            done = self._guarded(followed, lambda: followed.truncate(diverging))
+        else:
+            (log_start,) = frames.unpack(frames.OFFSET_BODY, body)
+            done = self._guarded(followed, lambda: followed.reset(log_start))
+        if done:
+            self._ask(followed)
+
+    def _guarded(self, followed: FollowedPartition, action: Callable[[], None]) -> bool:
+        try:
+            action()
+        except Diverged as lacking:
+            partition = followed.partition
+            logger.error(
+                "%s-%d: its leader, broker %d, lacks %s, which may be committed: this replica "
+                "keeps its log, and sets it aside",
+                partition.topic,
+                partition.index,
+                self.leader_id,
+                lacking,
+            )
+            self._pause(followed, STORAGE_RETRY_MS, tell=False)
+            partition.host.log_diverged(partition)
+            return False
+        except ProtocolError as error:
+            self._failed(followed, error)
+            return False
+        return True
+
+    def _failed(self, followed: FollowedPartition, error: ProtocolError | DecodeError) -> None:
+        """Pause after a log error. The leader must not wait for this replica (SAFETY rule 9)."""
+        if not isinstance(error, DiskFull):  # the directory logs a full disk once
+            logger.warning(
+                "cannot follow %r from broker %d: %s", followed.partition, self.leader_id, error
+            )
+        storage = isinstance(error, ProtocolError) and error.code is ErrorCode.KAFKA_STORAGE_ERROR
+        if storage and followed.subscription is not None:
+            self._cannot_append(followed)
+        else:
+            self._pause(followed, STORAGE_RETRY_MS if storage else RETRY_MS_MAX, tell=True)
+
+    def _cannot_append(self, followed: FollowedPartition) -> None:
+        code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
+        self._tell(frames.frame(frames.CANNOT_APPEND, followed.subscription or 0, code))
+        # On a full disk, at most a thousand partitions ask in each second.
+        full_ms = max(RETRY_MS_MAX, len(self._followed))
+        self._pause(followed, full_ms if followed.partition.full else STORAGE_RETRY_MS, tell=False)
+
+    # ---- to the leader
+
+    def next_message(self) -> bytes | None:
+        if not self._out:
+            return None
+        message = bytes(self._out)
+        self._out.clear()
+        self._sent_ms = self._clock.now_ms()
+        return message
+
+    def note_written(self, partition: Replica, has_dropped: bool = False) -> None:
+        """Acknowledge newly written or synced data. `has_dropped`: the disk refused the rest."""
+        followed = self._followed.get((partition.topic_id, partition.index))
+        if followed is None:
+            return
+        if followed in self._unwritten:
+            del self._unwritten[followed]
+            self._ask(followed)
+        elif has_dropped:
+            self._failed(followed, partition.usable_log.directory.free_space.error())
+        elif followed.subscription is not None:
+            if followed is self._lone and not self._catch_up:
+                self._add_acknowledgement(followed, followed.subscription)
+                self._flush()
+            else:
+                self._note_progress(followed)
+                self._acknowledge()
+            self._state(followed, *followed.leader_state)
+
+    def note_disk_delay(self, partition: Replica) -> None:
+        """Report the partition's disk delay to the leader if it has changed."""
+        followed = self._followed.get((partition.topic_id, partition.index))
+        if followed is None:
+            return
+        if followed in self._unwritten:
+            del self._unwritten[followed]
+            self._ask(followed)
+        else:
+            self._report_disk(followed)
+
+    def _report_disk(self, followed: FollowedPartition) -> None:
+        delay = followed.partition.host.disk_delay(followed.partition)
+        if followed.subscription is not None and delay != followed.reported_disk:
+            followed.reported_disk = delay
+            body = frames.DELAY_BODY.pack(*delay)
+            self._tell(frames.frame(frames.DISK_DELAY, followed.subscription, body))
+
+    def note_log_start(self, partition: Replica) -> None:
+        """Report the saved log start offset, for which DeleteRecords may be waiting."""
+        followed = self._followed.get((partition.topic_id, partition.index))
+        if followed is not None and followed.subscription is not None:
+            body = frames.OFFSET_BODY.pack(followed.saved_log_start_offset)
+            self._tell(frames.frame(frames.LOG_START, followed.subscription, body))
+
+    def _note_progress(self, followed: FollowedPartition) -> None:
+        if not followed.unacknowledged:
+            followed.unacknowledged = True
+            self._unacknowledged.append(followed)
+
+    def on_tick(self, now_ms: int) -> None:
+        """Retry paused partitions, and send the acknowledgements that the throttle allows."""
+        self._acknowledge()
+        self._ask_more()
+        if not self._paused:
+            return
+        due = [f for f in self._paused if f.retry_at_ms is not None and f.retry_at_ms <= now_ms]
+        for followed in due:
+            del self._paused[followed]
+            followed.retry_at_ms = None
+            self._ask(followed)
+
+    def _acknowledge(self) -> None:
+        if not self._unacknowledged:
+            return
+        in_debt = self._catch_up and self._throttle.wait_ms(self._clock.now_ms()) > 0
+        unpaid = []
+        for followed in self._unacknowledged:
+            if followed.subscription is not None:
+                if in_debt and self._is_throttled(followed.partition):
+                    unpaid.append(followed)
+                    continue
+                self._add_acknowledgement(followed, followed.subscription)
+            followed.unacknowledged = False
+        self._unacknowledged = unpaid
+        self._wake()
+
+    def _add_acknowledgement(self, followed: FollowedPartition, subscription: int) -> None:
+        if (end := followed.partition.counted_end) != followed.acknowledged:
+            followed.acknowledged = end
+            self._out += frames.acknowledgement(subscription, end)
+
+    def _ask_more(self) -> None:
+        while self._unasked and len(self._requests) < REQUESTS_MAX:
+            followed, _ = self._unasked.popitem(last=False)
+            self._ask(followed)
+
+    def _ask(self, followed: FollowedPartition) -> None:
+        if len(self._requests) >= REQUESTS_MAX:
+            self._unasked[followed] = None
+            return
+        broker_epoch = self._broker_epoch()
+        partition = followed.partition
+        if broker_epoch is None or (
+            # Until the controller knows of the full disk, the leader would count on this replica.
+            partition.full and not partition.machine.is_out_as_full(self._settings.node_id)
+        ):
+            self._pause(followed, RETRY_MS_MAX, tell=False)
+            return
+        followed.reported_disk = partition.host.disk_delay(partition)
+        # The leader counts the log end that it receives, unless it learns that the disk is slow.
+        if _is_writing(partition) and (
+            followed.reported_disk.now_ms < SLOW_MS or partition.usable_log.writes.has_slow_steps
+        ):
+            self._unwritten[followed] = None
+            return
+        try:
+            ask = followed.describe(broker_epoch)
+        except ProtocolError as error:
+            self._failed(followed, error)
+            return
+        request = next(self._request_numbers)
+        followed.request = request
+        self._requests[request] = followed
+        self._tell(frames.encode_subscribe(request, ask))
+
+    def _pause(self, followed: FollowedPartition, pause_ms: int, *, tell: bool) -> None:
+        self._leave(followed, tell=tell)
+        followed.retry_at_ms = self._clock.now_ms() + pause_ms
+        self._paused[followed] = None
+
+    def _leave(self, followed: FollowedPartition, *, tell: bool) -> None:
+        """Clear the partition's request, subscription or pause. `tell` sends UNSUBSCRIBE."""
+        if followed.request is not None:
+            self._requests.pop(followed.request, None)
+            followed.request = None
+        if followed.subscription is not None:
+            self._streaming.pop(followed.subscription, None)
+            if tell:
+                self._tell(frames.frame(frames.UNSUBSCRIBE, followed.subscription))
+            followed.subscription = None
+        followed.retry_at_ms = None
+        self._paused.pop(followed, None)
+        self._unasked.pop(followed, None)
+        self._unwritten.pop(followed, None)
+
+    def _tell(self, encoded: bytes) -> None:
+        self._out += encoded
+        self._wake()
+
+
+def _is_writing(partition: Replica) -> bool:
+    log = partition.log
+    return log is not None and log.directory.writer.is_running and len(log.writes) > 0

@@ -1,0 +1,358 @@
+"""Connects a follower to its leaders, and reconnects after failures.
+
+Each connection has a new FollowerSession, which subscribes to all followed partitions again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from google.protobuf.message import DecodeError as ProtobufDecodeError
+
+from broker.common.internal.messages import Message
+from broker.common.internal.stream import StreamClosed
+from broker.generated.replication_pb2 import (
+    STREAM_KIND_CATCH_UP,
+    STREAM_KIND_IN_SYNC,
+    StreamHello,
+    StreamWelcome,
+)
+from broker.replication.follower.follower_session import FollowerSession, PartitionKey
+from broker.replication.replica import Replica
+from broker.replication.settings import ReplicationSettings
+from broker.replication.stream.sender import Sender, next_tick
+from broker.replication.stream.transport import PROTOCOL_VERSION, Dial, ReplicaStream
+from broker.replication.throttle import Throttle
+from ottla.core.clock import Clock
+from ottla.core.errors import DecodeError
+
+logger = logging.getLogger(__name__)
+
+SILENT_KEEPALIVES_MAX = 10
+"""The follower reconnects after this many keep-alive intervals without a message."""
+
+
+class FollowerStream:
+    """Maintains one stream to a leader.
+
+    `address` returns the leader's address and `broker_epoch` this broker's epoch, or None while
+    unknown. FollowerSession describes `requests`, `elsewhere` and `throttle`.
+    """
+
+    def __init__(
+        self,
+        leader_id: int,
+        *,
+        address: Callable[[], tuple[str, int] | None],
+        broker_epoch: Callable[[], int | None],
+        dial: Dial,
+        settings: ReplicationSettings,
+        clock: Clock,
+        rng: random.Random,
+        requests: Iterator[int],
+        elsewhere: Callable[[Replica], None],
+        throttle: Throttle,
+        catch_up: bool = False,
+    ) -> None:
+        self.leader_id = leader_id
+        self._requests = requests
+        self._elsewhere = elsewhere
+        self._catch_up = catch_up
+        self._throttle = throttle
+        self._address = address
+        self._broker_epoch = broker_epoch
+        self._dial = dial
+        self._settings = settings
+        self._clock = clock
+        self._rng = rng
+        self._partitions: dict[PartitionKey, Replica] = {}
+        self._session: FollowerSession | None = None
+        self._wanted = asyncio.Event()
+        self._redial = asyncio.Event()
+        self._is_heard = False
+        self._used_ms = clock.now_ms()
+
+    @property
+    def partition_count(self) -> int:
+        return len(self._partitions)
+
+    def follow(self, partition: Replica) -> None:
+        """Subscribe to a partition, now or once connected."""
+        self._partitions[partition.topic_id, partition.index] = partition
+        self._wanted.set()
+        if self._session is not None:
+            self._session.follow(partition)
+
+    def unfollow(self, key: PartitionKey) -> None:
+        self._partitions.pop(key, None)
+        if self._session is not None:
+            self._session.unfollow(key)
+        if not self._partitions:
+            self._wanted.clear()
+
+    def keep_open(self) -> None:
+        """Connect even without partitions, and restart the idle timer."""
+        self._used_ms = self._clock.now_ms()
+        self._wanted.set()
+
+    def take_silence(self) -> bool:
+        """Return whether the stream is in use, and has received nothing since the last call."""
+        is_heard, self._is_heard = self._is_heard, False
+        return not is_heard and (self._wanted.is_set() or self._session is not None)
+
+    def note_written(self, partition: Replica, has_dropped: bool) -> None:
+        if self._session is not None:
+            self._session.note_written(partition, has_dropped)
+
+    def note_disk_delay(self, partition: Replica) -> None:
+        if self._session is not None:
+            self._session.note_disk_delay(partition)
+
+    def leave_full(self) -> None:
+        if self._session is not None:
+            self._session.leave_full()
+
+    def note_log_start(self, partition: Replica) -> None:
+        if self._session is not None:
+            self._session.note_log_start(partition)
+
+    def redial(self) -> None:
+        """Skip the reconnect back-off, because the leader's registration changed."""
+        self._redial.set()
+
+    async def run(self) -> None:
+        """Stay connected while there are partitions to follow, until cancelled."""
+        settings = self._settings
+        pause_ms = settings.reconnect_ms_min
+        complained = ""
+        while True:
+            await self._wanted.wait()
+            self._redial.clear()
+            try:
+                connected_ms = self._clock.now_ms()
+                await self._connect_and_follow()
+            except StreamClosed as closed:
+                task = asyncio.current_task()
+                if task is not None and task.cancelling():
+                    # A cancellation that ends the call can come back as its error.
+                    raise asyncio.CancelledError from closed
+                if str(closed) != complained:
+                    complained = str(closed)
+                    logger.info("no stream to broker %d: %s", self.leader_id, complained)
+            if not self._partitions and self._clock.now_ms() - self._used_ms > settings.idle_ms_max:
+                self._wanted.clear()
+            if self._clock.now_ms() - connected_ms > settings.reconnect_ms_max:
+                pause_ms = settings.reconnect_ms_min
+            try:
+                # Jitter keeps the followers of a dead leader from dialling in step.
+                async with asyncio.timeout(pause_ms * self._rng.uniform(0.5, 1.0) / 1000):
+                    await self._redial.wait()
+                pause_ms = settings.reconnect_ms_min
+            except TimeoutError:
+                pause_ms = min(2 * pause_ms, settings.reconnect_ms_max)
+
+    async def _connect_and_follow(self) -> None:
+        address = self._address()
+        broker_epoch = self._broker_epoch()
+        if address is None or broker_epoch is None:
+            raise StreamClosed("its address is not known" if address is None else "not registered")
+        async with self._dial(*address) as stream:
+            await self._handshake(stream, broker_epoch)
+            sender = Sender(stream)
+            session = FollowerSession(
+                self.leader_id,
+                broker_epoch=self._broker_epoch,
+                settings=self._settings,
+                clock=self._clock,
+                wake=sender.wake,
+                flush=sender.flush,
+                requests=self._requests,
+                elsewhere=self._elsewhere,
+                throttle=self._throttle,
+                catch_up=self._catch_up,
+            )
+            self._session = session
+            what = "catching up with" if self._catch_up else "following"
+            logger.info("%s broker %d at %s:%d", what, self.leader_id, *address)
+            try:
+                for partition in [*self._partitions.values()]:
+                    session.follow(partition)
+                await self._pump(session, stream, sender)
+            finally:
+                self._session = None
+
+    async def _handshake(self, stream: ReplicaStream, broker_epoch: int) -> None:
+        settings = self._settings
+        if self._catch_up:
+            credit_bytes = settings.catch_up_credit_bytes
+            partition_credit_bytes = settings.catch_up_partition_credit_bytes
+        else:
+            credit_bytes = settings.credit_bytes
+            partition_credit_bytes = settings.partition_credit_bytes
+        hello = StreamHello(
+            protocol_version=PROTOCOL_VERSION,
+            cluster_id=settings.cluster_id,
+            follower_id=settings.node_id,
+            follower_broker_epoch=broker_epoch,
+            leader_id=self.leader_id,
+            kind=STREAM_KIND_CATCH_UP if self._catch_up else STREAM_KIND_IN_SYNC,
+            credit_bytes=credit_bytes,
+            partition_credit_bytes=partition_credit_bytes,
+        )
+        try:
+            async with asyncio.timeout(settings.handshake_ms_max / 1000):
+                await stream.write(hello.SerializeToString())
+                first = await stream.read()
+        except TimeoutError as error:
+            raise StreamClosed("no answer in time") from error
+        try:
+            StreamWelcome.FromString(bytes(first))
+        except ProtobufDecodeError as error:
+            raise StreamClosed("the answer is no welcome") from error
+
+    async def _pump(self, session: FollowerSession, stream: ReplicaStream, sender: Sender) -> None:
+        """Run the session until the stream ends, then raise StreamClosed."""
+        reason = ""
+        try:
+            async with asyncio.TaskGroup() as group:
+                heard = _Heard(self._clock.now_ms())
+                group.create_task(sender.run(partial(_next_message, session)))
+                group.create_task(self._tick(session, heard))
+                await stream.read_each(partial(self._receive, session, heard))
+        except* (StreamClosed, DecodeError) as ended:
+            reason = "; ".join(str(error) for error in ended.exceptions)
+        raise StreamClosed(reason)
+
+    def _receive(self, session: FollowerSession, heard: _Heard, message: Message) -> None:
+        session.receive(message)
+        heard.at_ms = self._clock.now_ms()
+        self._is_heard = True
+
+    async def _tick(self, session: FollowerSession, heard: _Heard) -> None:
+        settings = self._settings
+        self._used_ms = self._clock.now_ms()
+        while True:
+            await next_tick(settings.retry_ms if session.paused else 100)
+            now_ms = self._clock.now_ms()
+            session.on_tick(now_ms)
+            if now_ms - heard.at_ms > SILENT_KEEPALIVES_MAX * settings.keepalive_ms:
+                raise StreamClosed("the leader is silent")
+            if self._partitions:
+                self._used_ms = now_ms
+            elif now_ms - self._used_ms > settings.idle_ms_max:
+                raise StreamClosed("nothing is to be followed")
+
+
+def _next_message(session: FollowerSession) -> tuple[bytes] | None:
+    message = session.next_message()
+    return None if message is None else (message,)
+
+
+class _Heard:
+    """The time of the leader's last message."""
+
+    __slots__ = ("at_ms",)
+
+    def __init__(self, at_ms: int) -> None:
+        self.at_ms = at_ms
+
+
+class FollowerStreams:
+    """Assigns each followed partition to its leader's in-sync or catch-up stream (SAFETY rule 11).
+
+    In each leader epoch a partition starts on the in-sync stream. The leader knows the lag and
+    decides when it switches. `open_stream(leader_id, catch_up)` starts a stream on first use.
+    """
+
+    __slots__ = ("_followed", "_on", "_open_stream", "_streams")
+
+    def __init__(self, open_stream: Callable[[int, bool], FollowerStream]) -> None:
+        self._open_stream = open_stream
+        self._streams: dict[tuple[int, bool], FollowerStream] = {}
+        """Keyed by (leader id, is the catch-up stream)."""
+        self._followed: dict[PartitionKey, tuple[int, int]] = {}
+        """The (leader id, leader epoch) that each partition follows."""
+        self._on: dict[PartitionKey, bool] = {}
+        """True for partitions on the catch-up stream."""
+
+    def follow(self, partition: Replica) -> None:
+        """Replicate the partition from its current leader, or stop if it has none."""
+        key = (partition.topic_id, partition.index)
+        leader_id = partition.leader_id
+        if leader_id is None:
+            self.unfollow(key)
+            return
+        target = (leader_id, partition.leader_epoch)
+        if self._followed.get(key) == target:
+            return
+        self.unfollow(key)
+        self._followed[key] = target
+        self._put(partition, leader_id, catch_up=False)
+
+    def switch(self, partition: Replica) -> None:
+        """Move a partition between the in-sync and catch-up streams, as its leader requests."""
+        key = (partition.topic_id, partition.index)
+        target = self._followed.get(key)
+        if target is None:
+            return
+        catching_up = self._on[key]
+        self._streams[target[0], catching_up].unfollow(key)
+        self._put(partition, target[0], catch_up=not catching_up)
+
+    def _put(self, partition: Replica, leader_id: int, *, catch_up: bool) -> None:
+        self._on[partition.topic_id, partition.index] = catch_up
+        self._stream_to(leader_id, catch_up=catch_up).follow(partition)
+
+    def _stream_to(self, leader_id: int, *, catch_up: bool) -> FollowerStream:
+        stream = self._streams.get((leader_id, catch_up))
+        if stream is None:
+            stream = self._open_stream(leader_id, catch_up)
+            self._streams[leader_id, catch_up] = stream
+        return stream
+
+    def keep_open(self, leader_id: int) -> None:
+        """Keep an in-sync stream to this broker for a while, even without partitions."""
+        self._stream_to(leader_id, catch_up=False).keep_open()
+
+    def take_silence(self, leader_id: int) -> bool:
+        """Return whether an in-sync stream to this broker received nothing since the last call."""
+        stream = self._streams.get((leader_id, False))
+        return stream is not None and stream.take_silence()
+
+    def unfollow(self, key: PartitionKey) -> None:
+        """Stop replicating a partition, if it is followed."""
+        target = self._followed.pop(key, None)
+        if target is not None:
+            self._streams[target[0], self._on.pop(key)].unfollow(key)
+
+    def redial(self, leader_id: int) -> None:
+        """Skip the reconnect back-off of the streams to this leader."""
+        for (leader, _), stream in self._streams.items():
+            if leader == leader_id:
+                stream.redial()
+
+    def leave_full(self) -> None:
+        """Pause the partitions on full disks, and notify their leaders."""
+        for stream in self._streams.values():
+            stream.leave_full()
+
+    def note_written(self, partition: Replica, has_dropped: bool) -> None:
+        if (stream := self._stream_of(partition)) is not None:
+            stream.note_written(partition, has_dropped)
+
+    def note_disk_delay(self, partition: Replica) -> None:
+        if (stream := self._stream_of(partition)) is not None:
+            stream.note_disk_delay(partition)
+
+    def note_log_start(self, partition: Replica) -> None:
+        if (stream := self._stream_of(partition)) is not None:
+            stream.note_log_start(partition)
+
+    def _stream_of(self, partition: Replica) -> FollowerStream | None:
+        key = (partition.topic_id, partition.index)
+        target = self._followed.get(key)
+        return None if target is None else self._streams[target[0], self._on[key]]

@@ -1,0 +1,103 @@
+"""Measures this broker's disks, and reports their delays to its replicas (disk_delay.py).
+
+A replica's delay is the append time of its log directory, or in durable mode the sync time if that
+is longer. Delays are reported from metadata.version 27 on; older brokers cannot read them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from broker.control.metadata_cache import MetadataCache
+from broker.replication.follower.follower_stream import FollowerStreams
+from broker.replication.logs.replica_logs import PartitionKey
+from broker.replication.replica import Replica
+from broker.replication.state.disk_delay import NO_DELAY, SAMPLE_MS, DelayHistory, DiskDelay
+from controller.rules import rules_of
+from ottla.core.problems import Problem, ProblemKind
+from storage.time_slicing import for_each
+
+if TYPE_CHECKING:
+    from storage.directory import LogDirectory
+
+logger = logging.getLogger(__name__)
+
+SAMPLES_PER_CHECK = 2
+
+
+class DiskWatch:
+    """Samples each log directory. Leaders with a slow replica check their ISR twice a second."""
+
+    def __init__(
+        self,
+        directories: Sequence[LogDirectory],
+        metadata: MetadataCache,
+        partitions: Mapping[PartitionKey, Replica],
+        streams: FollowerStreams,
+    ) -> None:
+        self._metadata = metadata
+        self._partitions = partitions
+        self._streams = streams
+        self._histories = {one: (DelayHistory(), DelayHistory()) for one in directories}
+        """Per directory: (append delays, sync delays)."""
+        self._reported = dict.fromkeys(directories, (NO_DELAY, NO_DELAY))
+        """Per directory: (delay of ordinary partitions, delay of durable ones)."""
+        self._watched: dict[Replica, None] = {}
+        self._samples = 0
+
+    def delay_of(self, partition: Replica) -> DiskDelay:
+        log = partition.log
+        return NO_DELAY if log is None else self._reported[log.directory][partition.durable]
+
+    def watch(self, partition: Replica) -> None:
+        """Schedule an early ISR check, because a replica has a slow disk."""
+        self._watched[partition] = None
+
+    def problems(self) -> Iterator[Problem]:
+        for directory, histories in self._histories.items():
+            if any(one.is_slow for one in histories) and not directory.offline:
+                yield Problem(
+                    ProblemKind.DISK_SLOW,
+                    f"the disk of log directory {directory.path} is slow: a write has taken "
+                    f"{max(one.delay.recent_ms for one in histories):,} ms or more",
+                    "look for its fault or its load with 'dmesg' and 'iostat -x 1'; replicas that "
+                    "have left their ISR return by themselves when the disk is fast again",
+                )
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(SAMPLE_MS / 1000)
+            await self.sample()
+
+    async def sample(self) -> None:
+        is_enabled = rules_of(self._metadata.state) >= 27
+        changed = set()
+        for directory, (appends, syncs) in self._histories.items():
+            was_slow = appends.is_slow or syncs.is_slow
+            appends.on_sample(*directory.writer.take_sample())
+            syncs.on_sample(*directory.writer.syncs.take_sample())
+            if (appends.is_slow or syncs.is_slow) != was_slow:
+                state = "fast again" if was_slow else "slow"
+                logger.warning("the disk of log directory %s is %s", directory.path, state)
+            directory.is_stuck = appends.is_stuck or syncs.is_stuck
+            directory.delay_ms = max(appends.delay.now_ms, syncs.delay.now_ms)
+            delays = (appends.delay, DiskDelay(*map(max, appends.delay, syncs.delay)))
+            if is_enabled and delays != self._reported[directory]:
+                self._reported[directory] = delays
+                changed.add(directory)
+        if changed:
+            await for_each(self._partitions.values(), lambda one: self._report(one, changed))
+        self._samples += 1
+        if self._watched and self._samples % SAMPLES_PER_CHECK == 0:
+            watched, self._watched = self._watched, {}
+            await for_each(watched, Replica.tick)  # which watches the partition again
+
+    def _report(self, partition: Replica, changed: set[LogDirectory]) -> None:
+        if partition.log is not None and partition.log.directory in changed:
+            if partition.is_leader:
+                partition.tick()
+            else:
+                self._streams.note_disk_delay(partition)

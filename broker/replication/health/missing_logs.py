@@ -1,0 +1,95 @@
+"""Replicas of undeleted topics whose folders are gone. They must not lead with an empty log.
+
+A full disk or a person may remove a folder while its topic is deleted. After the undeletion, such a
+replica creates no log at first:
+
+1. While it is in the ISR or the ELR, the broker reports it as damaged. The controller removes it
+   from both, and elects another replica.
+2. Once another broker leads, the replica begins with an empty log and copies the leader's.
+3. Without a leader it reports no log end, so the controller never elects it by itself. If an
+   operator accepts the loss by an unclean election, it leads with an empty log.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from broker.control.requests import ReplicaState
+from broker.replication.logs.replica_logs import PartitionKey
+from controller.state import TopicMetadata
+from ottla.core.problems import Problem, ProblemKind, named
+
+if TYPE_CHECKING:
+    from storage.unused_folders import UnusedFolders
+
+logger = logging.getLogger(__name__)
+
+
+class MissingLogs:
+    """Keeps a replica of an undeleted topic from leading if its folder is gone.
+
+    It adds the replica to `failed`, which is reported to the controller, and sets `changed`.
+    """
+
+    def __init__(
+        self,
+        node_id: int,
+        unused: UnusedFolders,
+        failed: dict[PartitionKey, ReplicaState],
+        changed: asyncio.Event,
+    ) -> None:
+        self.missing: set[PartitionKey] = set()
+        self._node_id = node_id
+        self._unused = unused
+        self._failed = failed
+        self._changed = changed
+        self._leaderless: dict[PartitionKey, str] = {}
+        """The names of missing replicas whose partition has no leader."""
+
+    def problems(self) -> Iterator[Problem]:
+        if self._leaderless:
+            yield Problem(
+                ProblemKind.UNDELETED_LOG_MISSING,
+                f"the folders of {named('undeleted partition', [*self._leaderless.values()])} are "
+                "gone from this broker, and no live replica has all records",
+                "start the brokers that are down; if all run, 'ottla leader elect --topic TOPIC "
+                "--unclean' accepts the loss",
+            )
+
+    def may_open(self, topic: TopicMetadata, index: int) -> bool:
+        """Whether a replica may open or create its log. Call this whenever its metadata changes."""
+        key, info, name = (topic.topic_id, index), topic.partitions[index], f"{topic.name}-{index}"
+        if key not in self.missing:
+            if (
+                index >= topic.undeleted_partition_count
+                or self._node_id in info.without_directory  # the controller knows (rule 21)
+                or not self._unused.is_missing(topic.name, index, topic.topic_id)
+            ):
+                return True
+            self.missing.add(key)
+            logger.info("%s was undeleted, and this broker has no folder of it", name)
+        is_accepted = key in self._leaderless and info.leader_id == self._node_id
+        if self._node_id in (*info.isr, *info.elr) and not is_accepted:
+            self._failed[key] = ReplicaState.DAMAGED
+            self._changed.set()
+            return False
+        if info.leader_id is not None:
+            if is_accepted:
+                logger.warning("%s begins empty after an unclean election", name)
+            self.forget(key)
+            return True
+        self._failed.pop(key, None)
+        self._changed.set()
+        self._leaderless[key] = name
+        return False
+
+    def forget(self, key: PartitionKey) -> None:
+        """Stop tracking a replica that gets a log or leaves this broker."""
+        if key in self.missing:
+            self.missing.remove(key)
+            self._leaderless.pop(key, None)
+            self._failed.pop(key, None)
+            self._changed.set()

@@ -1,0 +1,179 @@
+"""Detects broken connections to live brokers, long before their replicas count as lagging.
+
+A leader sends at least one message in each keep-alive interval, and the follower responds. Messages
+on the in-sync stream therefore prove that both directions work.
+
+    a follower is silent    It leaves the ISRs of the partitions that this broker leads. If too few
+                            replicas would remain, this broker resigns instead (isr_change.py).
+    a leader is silent      This broker reports the problem, and dials until that broker responds.
+                            Meanwhile that broker joins no ISR in which it is the preferred leader:
+                            it would be elected and resign, again and again.
+
+Silence is counted in this process's ticks, so a local pause or overload does not count against a
+peer. The count restarts when the peer registers again, and each new leader epoch grants followers
+the full time. It is kept per stream, so subscribing to many partitions may take any time.
+
+ISRs change only from metadata.version 27 on, because older followers send nothing while idle.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import OrderedDict
+from collections.abc import Callable, Iterator, Mapping
+
+from broker.control.metadata_cache import MetadataCache
+from broker.replication.follower.follower_stream import FollowerStreams
+from broker.replication.leader.service import ReplicationService
+from broker.replication.logs.replica_logs import PartitionKey
+from broker.replication.replica import Replica
+from broker.replication.settings import ReplicationSettings
+from controller.rules import rules_of
+from ottla.core.addresses import Address
+from ottla.core.problems import Problem, ProblemKind
+from storage.time_slicing import for_each
+
+logger = logging.getLogger(__name__)
+
+TICK_MS = 250
+
+
+class PeerWatch:
+    """Tracks how long each broker is silent. `is_opening` returns True while local logs open."""
+
+    def __init__(
+        self,
+        metadata: MetadataCache,
+        partitions: Mapping[PartitionKey, Replica],
+        service: ReplicationService,
+        streams: FollowerStreams,
+        settings: ReplicationSettings,
+        is_opening: Callable[[], bool],
+    ) -> None:
+        self._metadata = metadata
+        self._partitions = partitions
+        self._service = service
+        self._streams = streams
+        self._node_id = settings.node_id
+        self._silence_ms_max = settings.silence_ms_max
+        self._is_opening = is_opening
+        self._counted_ms = 0
+        """A clock that advances by TICK_MS per tick, however late the tick is."""
+        self._broker_epochs: dict[int, int] = {}
+        """The epochs of the other brokers that are neither fenced nor shutting down."""
+        self._follower_heard_ms: dict[int, int] = {}
+        self._leader_heard_ms: dict[int, int] = {}
+        self._silent_followers: frozenset[int] = frozenset()
+        self._silent_leaders: frozenset[int] = frozenset()
+        self._new_leaderships: OrderedDict[PartitionKey, int] = OrderedDict()
+        """When each new leader epoch began, while its followers may still be connecting."""
+
+    def on_leader(self, partition: Replica) -> None:
+        """Start the time that followers have to connect in a new leader epoch."""
+        key = (partition.topic_id, partition.index)
+        self._new_leaderships[key] = self._counted_ms
+        self._new_leaderships.move_to_end(key)
+        partition.machine.on_unreachable(self._silent_leaders)
+
+    def problems(self) -> Iterator[Problem]:
+        """Report the live brokers from which this broker cannot replicate."""
+        for peer in sorted(self._silent_leaders):
+            broker = self._metadata.state.brokers.get(peer)
+            silent_ms = self._counted_ms - self._leader_heard_ms[peer]
+            if broker is None or silent_ms <= self._silence_ms_max:
+                continue
+            address = Address(broker.internal_host, broker.internal_port)
+            yield Problem(
+                ProblemKind.BROKER_UNREACHABLE,
+                f"broker {self._node_id} cannot replicate from broker {peer} at {address}, "
+                "although the controller reports that broker as alive",
+                "check the network, the firewalls and the certificates between the two brokers, "
+                f"beginning with 'nc -vz {address.host} {address.port}' on broker {self._node_id}; "
+                "replication then resumes without a restart",
+            )
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(TICK_MS / 1000)
+            await self.tick()
+
+    async def tick(self) -> None:
+        """Update which brokers are silent, and notify the partitions led here."""
+        self._counted_ms += TICK_MS
+        self._note_registrations()
+        has_leader_news = self._watch_leaders()
+        has_follower_news = self._watch_followers()
+        due = self._take_settled_leaderships()
+        if has_leader_news or has_follower_news:
+            due = [*self._partitions]
+        await for_each(due, self._report)
+
+    def _note_registrations(self) -> None:
+        before = self._broker_epochs
+        self._broker_epochs = {
+            peer: broker.broker_epoch
+            for peer, broker in self._metadata.state.brokers.items()
+            if broker.active and peer != self._node_id
+        }
+        for peer, broker_epoch in self._broker_epochs.items():
+            if before.get(peer) != broker_epoch:
+                self._follower_heard_ms[peer] = self._leader_heard_ms[peer] = self._counted_ms
+
+    def _watch_leaders(self) -> bool:
+        """Return whether the set of silent leaders has changed."""
+        now_ms, is_opening = self._counted_ms, self._is_opening()
+        silent = set()
+        for peer in self._broker_epochs:
+            # A silent leader is dialled also after it has resigned. Opening logs can take long, and
+            # their leaders must hear this broker meanwhile.
+            if peer in self._silent_leaders or is_opening:
+                self._streams.keep_open(peer)
+            if not self._streams.take_silence(peer):
+                self._leader_heard_ms[peer] = now_ms
+            # Half the limit, so that this broker notices before the silent leader resigns.
+            if now_ms - self._leader_heard_ms[peer] > self._silence_ms_max // 2:
+                silent.add(peer)
+        before, self._silent_leaders = self._silent_leaders, frozenset(silent)
+        return silent != before
+
+    def _watch_followers(self) -> bool:
+        """Return whether a follower has become silent."""
+        is_enabled = rules_of(self._metadata.state) >= 27
+        heard = self._service.take_heard()
+        silent = set()
+        for peer in self._broker_epochs:
+            if peer in heard or not is_enabled:
+                self._follower_heard_ms[peer] = self._counted_ms
+            elif self._counted_ms - self._follower_heard_ms[peer] >= self._silence_ms_max:
+                silent.add(peer)
+        before, self._silent_followers = self._silent_followers, frozenset(silent)
+        for peer in sorted(silent - before):
+            # If the follower returns, it has to subscribe again, which ends its silent state.
+            if self._service.close_stream(peer):
+                logger.warning(
+                    "broker %d has not responded on its replication stream for %d ms",
+                    peer,
+                    self._silence_ms_max,
+                )
+        return not silent <= before
+
+    def _take_settled_leaderships(self) -> list[PartitionKey]:
+        """Remove and return the partitions whose followers' time to connect has expired."""
+        settled = []
+        for key, began_ms in self._new_leaderships.items():
+            if self._counted_ms - began_ms <= self._silence_ms_max:
+                break
+            settled.append(key)
+        for key in settled:
+            del self._new_leaderships[key]
+        return settled
+
+    def _report(self, key: PartitionKey) -> None:
+        partition = self._partitions.get(key)
+        if partition is None or not partition.is_leader:
+            return
+        partition.machine.on_unreachable(self._silent_leaders)
+        if key not in self._new_leaderships:
+            partition.machine.on_silent(self._silent_followers)
+        partition.tick()

@@ -1,0 +1,183 @@
+"""Failed replicas, and the problems of full or offline directories."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING
+
+from broker.control.requests import ReplicaState
+from broker.replication.follower.follower_stream import FollowerStreams
+from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
+from broker.replication.replica import Replica
+from broker.replication.state.partition_machine import Role
+from ottla.core.problems import Problem, ProblemKind
+from storage.names import DIVERGED_ENDING
+
+if TYPE_CHECKING:
+    from broker.replication.logs.replica_logs import PartitionKey
+    from storage.config import LogConfig
+    from storage.directory import LogDirectory
+    from storage.manager import LogManager
+
+TOPICS_SHOWN_MAX = 3
+
+
+class ReplicaHealth:
+    """Reacts to storage failures, and lists the affected replicas for the controller.
+
+    directory offline         its replicas go offline; the node stops if it was the last one
+    log damaged or unusable   that replica goes offline
+    directory full or stuck   its followers notify their leaders; reads continue
+
+    `changed` is set when `states` may have changed. `all_failed` is called if no directory is left.
+    """
+
+    def __init__(
+        self,
+        logs: LogManager,
+        replica_logs: ReplicaLogs,
+        partitions: Mapping[PartitionKey, Replica],
+        streams: FollowerStreams,
+        changed: asyncio.Event,
+        all_failed: Callable[[], None],
+    ) -> None:
+        self._directories = logs.directories
+        self._replica_logs = replica_logs
+        self._partitions = partitions
+        self._streams = streams
+        self._changed = changed
+        self._all_failed = all_failed
+        self._full: frozenset[str] = frozenset()
+
+    def states(self) -> dict[PartitionKey, ReplicaState]:
+        """The replicas that cannot serve, and why."""
+        states = dict(self._replica_logs.failed)
+        if any(directory.offline or directory.is_unable for directory in self._directories):
+            for key, partition in self._partitions.items():
+                if key in states or partition.log is None:
+                    continue
+                if partition.log.directory.offline:
+                    states[key] = ReplicaState.OFFLINE
+                elif partition.full:
+                    states[key] = ReplicaState.FULL
+        return states
+
+    def log_failed(self, partition: Replica) -> None:
+        """Record an unusable log, and check for failed or full directories."""
+        log = partition.log
+        if log is None:
+            return
+        if log.directory.appendable and not log.usable:
+            state = ReplicaState.DAMAGED if log.damaged else ReplicaState.OFFLINE
+            key = (partition.topic_id, partition.index)
+            self._replica_logs.failed[key] = state
+            self._streams.unfollow(key)
+            self._changed.set()
+        self._look_at_directories()
+
+    def log_diverged(self, partition: Replica, ending: str = DIVERGED_ENDING) -> None:
+        """Take a replica offline to be rebuilt. Its old folder gets the suffix `ending`."""
+        key = (partition.topic_id, partition.index)
+        partition.go_offline()
+        self._streams.unfollow(key)
+        self._replica_logs.note_diverged(key, ending)
+        self._changed.set()
+
+    def look(self, partitions: Iterable[Replica] | None = None) -> None:
+        """Check for failed or full directories, and damaged logs in `partitions` (default: all)."""
+        self._look_at_directories()
+        for partition in [*self._partitions.values()] if partitions is None else partitions:
+            log = partition.log
+            if log is not None and log.damaged and partition.machine.role is not Role.OFFLINE:
+                partition.go_offline()
+                self.log_failed(partition)
+
+    def _look_at_directories(self) -> None:
+        for directory in self._directories:
+            if directory.offline:
+                self._take_offline(directory)
+        if all(directory.offline for directory in self._directories):
+            self._all_failed()
+        full = frozenset(d.path for d in self._directories if d.is_unable)
+        if full != self._full:
+            has_become_full = not full <= self._full
+            self._full = full
+            self._changed.set()
+            if has_become_full:
+                self._streams.leave_full()
+
+    def _take_offline(self, directory: LogDirectory) -> None:
+        for key, partition in self._partitions.items():
+            log = partition.log
+            if (
+                log is not None
+                and log.directory is directory
+                and partition.machine.role is not Role.OFFLINE
+            ):
+                partition.go_offline()
+                self._streams.unfollow(key)
+                self._changed.set()
+
+
+def disk_problems(
+    logs: LogManager, without_descriptors: Mapping[PartitionKey, str]
+) -> Iterator[Problem]:
+    """Report offline or full log directories, and logs that lack a file descriptor."""
+    for directory in logs.directories:
+        if directory.offline:
+            yield Problem(
+                ProblemKind.LOG_DIRECTORY_OFFLINE,
+                f"log directory {directory.path} is offline: {directory.failure}",
+                "find the fault of its disk with 'dmesg', repair or replace the disk, and restart "
+                "this broker; 'ottla doctor' names the partitions that lack a replica meanwhile",
+            )
+        elif directory.free_space.full:
+            yield _disk_full(logs, directory)
+    if without_descriptors:
+        yield Problem(
+            ProblemKind.OUT_OF_DESCRIPTORS,
+            f"{len(without_descriptors)} of this broker's logs cannot be opened, such as "
+            f"{next(iter(without_descriptors.values()))}",
+            f"close client connections, or raise the limit with 'prlimit --pid {os.getpid()} "
+            "--nofile=N' and for later starts with 'ulimit -n'; the logs then open without a "
+            "restart",
+        )
+
+
+def _disk_full(logs: LogManager, directory: LogDirectory) -> Problem:
+    sizes: Counter[str] = Counter()
+    expiring: dict[str, LogConfig] = {}
+    held = set()
+    for log in logs.logs():
+        if log.directory is directory:
+            sizes[log.topic] += log.size_bytes
+            if (log.config.deletes or log.config.is_tiered) and not log.topic.startswith("__"):
+                expiring[log.topic] = log.config
+            if logs.hold(log).end_offset < logs.high_watermark(log):
+                held.add(log.topic)
+    largest = [(topic, size) for topic, size in sizes.most_common() if size]
+    cause = f"the disk of log directory {directory.path} is full"
+    if largest:
+        shown = (f"{topic} ({size / 1e6:,.1f} MB)" for topic, size in largest[:TOPICS_SHOWN_MAX])
+        cause += f", and its largest topics are {', '.join(shown)}"
+    remedy = "enlarge the disk or remove other files from it"
+    topic = next((topic for topic, _ in largest if topic in expiring), None)
+    if topic in held:
+        cause += "; retention keeps what is not archived yet ('ottla backup status')"
+    if topic is not None and expiring[topic].is_tiered:
+        remedy += (
+            f", or leave more to the archive with 'ottla config set local.retention.ms=1h --topic "
+            f"{topic}' (shorter if that frees nothing)"
+        )
+    elif topic is not None:
+        remedy += (
+            f", or give up records: the old ones with 'ottla config set retention.ms=1h --topic "
+            f"{topic}' (shorter if that frees nothing), or all with 'ottla topic delete-records "
+            f"{topic} --before end'"
+        )
+    else:
+        remedy += ", or delete a topic with 'ottla topic delete'"
+    return Problem(ProblemKind.DISK_FULL, cause, f"{remedy}; writes then resume without a restart")

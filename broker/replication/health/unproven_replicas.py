@@ -1,0 +1,116 @@
+"""Eligible leader replicas after a crash."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from functools import partial
+
+from broker.control.metadata_cache import MetadataCache, MetadataDelta
+from broker.control.requests import ReplicaState
+from broker.replication.logs.replica_logs import PartitionKey
+from broker.replication.replica import Replica
+from broker.replication.state.probation import Outcome, Probation
+from controller.state import PartitionMetadata
+from storage.directory import StopState
+
+logger = logging.getLogger(__name__)
+
+
+class UnprovenReplicas:
+    """Replicas that are eligible to lead, but have not been in sync since this broker crashed.
+
+    If such a replica is elected while others are eligible too, it leads on probation
+    (probation.py). To resign, the broker reports the replica as offline. The controller then
+    removes it from the ISR and the ELR, and elects another one. After that, the replica is reported
+    as able again, and follows.
+
+    `find` returns this broker's replica by topic and index, if it is open.
+    `changed` is set when `states` has changed."""
+
+    def __init__(
+        self,
+        node_id: int,
+        metadata: MetadataCache,
+        broker_epoch: Callable[[], int | None],
+        find: Callable[[str, int], Replica | None],
+        changed: asyncio.Event,
+    ) -> None:
+        self._node_id = node_id
+        self._metadata = metadata
+        self._broker_epoch = broker_epoch
+        self._find = find
+        self._changed = changed
+        self._unproven: list[PartitionKey] | None = None
+        """The unproven replicas. None until the metadata has this process's registration."""
+        self._resigning: set[PartitionKey] = set()
+        metadata.subscribe(self._on_delta)
+
+    def states(self) -> dict[PartitionKey, ReplicaState]:
+        """The resigning leaders, reported as offline so that the controller elects others."""
+        return dict.fromkeys(self._resigning, ReplicaState.OFFLINE)
+
+    def _on_delta(self, _: MetadataDelta) -> None:
+        state = self._metadata.state
+        if self._unproven is None:
+            us = state.brokers.get(self._node_id)
+            if us is None or us.broker_epoch != self._broker_epoch():
+                return
+            self._unproven = [
+                (topic.topic_id, info.index)
+                for topic in state.topics.values()
+                for info in topic.partitions
+                if self._node_id in info.elr
+            ]
+        self._unproven = [key for key in self._unproven if self._apply(key)]
+        if self._resigning and not self._resigning.issubset(self._unproven):
+            self._resigning.intersection_update(self._unproven)
+            self._changed.set()
+
+    def _apply(self, key: PartitionKey) -> bool:
+        """Begin or end the probation of a replica. Returns whether it is still unproven."""
+        state = self._metadata.state
+        info = state.partition(*key)
+        if info is None:
+            return False
+        leads_alone = info.isr == (self._node_id,) and bool(info.elr)
+        replica = self._find(state.topics[key[0]].name, key[1])
+        if replica is not None and leads_alone:
+            replica.probation = self._probation(replica, info)
+        elif replica is not None and replica.leader_epoch == info.leader_epoch:
+            # A replica that has not applied this change yet still leads in the old epoch, and stays
+            # on probation until it does.
+            replica.probation = None
+        return leads_alone or self._node_id in info.elr
+
+    def _probation(self, replica: Replica, info: PartitionMetadata) -> Probation | None:
+        if replica.log is None or replica.log.directory.stop_state is StopState.CLEAN:
+            return None  # a clean stop records the log end, and recovery compares it
+        probation = replica.probation
+        if probation is None or probation.leader_epoch != info.leader_epoch:
+            now_ms = replica.host.clock.now_ms()
+            return Probation(info.leader_epoch, info.elr, now_ms, partial(self._decided, replica))
+        probation.witnesses = info.elr
+        return probation
+
+    def _decided(self, replica: Replica, outcome: Outcome, follower_id: int) -> None:
+        replica.wake_fetchers()
+        if outcome is Outcome.FAILED:
+            logger.info(
+                "%s-%d: this broker crashed, and broker %d has a longer log: resigning as leader",
+                replica.topic,
+                replica.index,
+                follower_id,
+            )
+            self._resigning.add((replica.topic_id, replica.index))
+            self._changed.set()
+        elif outcome is Outcome.DISPUTED:
+            logger.warning(
+                "%s-%d: this broker crashed, and broker %d has a longer log: the partition waits "
+                "for its other eligible replicas. Start their brokers, or unregister them to "
+                "continue with the shorter log",
+                replica.topic,
+                replica.index,
+                follower_id,
+            )

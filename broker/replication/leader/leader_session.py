@@ -1,0 +1,449 @@
+"""The leader's state machine of a replication stream."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from functools import partial
+
+from broker.replication.compaction import Report
+from broker.replication.feed import next_offset_of
+from broker.replication.leader.cold_reads import SliceReader
+from broker.replication.leader.send_queue import SendQueue
+from broker.replication.leader.subscription import Subscription
+from broker.replication.replica import Replica
+from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.stream import frames
+from broker.replication.stream.frames import Buffer, Subscribe
+from broker.replication.stream.truncation import Diverging, Matched, ResetTo
+from broker.replication.throttle import Throttle
+from ottla.core.clock import Clock
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid
+from storage.compaction.deletions import Limits
+from storage.damage import NotRepaired
+from storage.lookups import LOADS_MAX
+from storage.slices import LogSlice
+from storage.vfs import NotCached, from_cache
+
+logger = logging.getLogger(__name__)
+
+COLD_READS_MAX = 4
+"""Concurrent disk reads per stream. Each reads up to one message, or one larger batch."""
+
+
+class LeaderSession:
+    """The leader's protocol logic for one replication stream, without network I/O.
+
+    The offsets that a follower reports are valid only during its session (SAFETY rule 10). The
+    session responds to SUBSCRIBE requests and packs the batches of many partitions into each
+    message. It redirects subscriptions that belong on the follower's other stream (SAFETY rule 11).
+    service.py runs it on gRPC, the simulation on a virtual network.
+
+    Bounds: `subscriptions_max` partitions, each with `partition_credit_bytes` plus one batch in
+    flight. send_queue.py orders, throttles and bounds the stream as a whole.
+
+    `find` returns a partition or raises ProtocolError. `wake` schedules a call of `next_message`;
+    it runs often and must be cheap. `flush` makes that call now.
+    """
+
+    def __init__(
+        self,
+        follower_id: int,
+        *,
+        find: Callable[[Uuid, int], Replica],
+        clock: Clock,
+        wake: Callable[[], None],
+        credit_bytes: int,
+        partition_credit_bytes: int,
+        message_bytes: int,
+        keepalive_ms: int,
+        subscriptions_max: int,
+        reader: SliceReader,
+        catch_up: bool = False,
+        throttle: Throttle | None = None,
+        flush: Callable[[], None] = lambda: None,
+    ) -> None:
+        self.flush = flush
+        self.follower_id = follower_id
+        self.catch_up = catch_up
+        self.closed = False
+        self._reader = reader
+        self._cold_reads = 0
+        self._find = find
+        self._clock = clock
+        self._wake = wake
+        self._partition_credit_bytes = partition_credit_bytes
+        self._message_bytes = message_bytes
+        self._keepalive_ms = keepalive_ms
+        self._subscriptions_max = subscriptions_max
+        self._subscriptions: dict[int, Subscription] = {}
+        self._next_number = 1
+        self._control = bytearray()
+        self._untold: dict[Subscription, None] = {}
+        """Subscriptions whose high watermark or log start offset moved since the last frame."""
+        self._at_damage: dict[Subscription, None] = {}
+        """Subscriptions that wait for a repair of the leader's log. Each tick retries them."""
+        self._queue = SendQueue(
+            clock, wake, credit_bytes=credit_bytes, catch_up=catch_up, throttle=throttle
+        )
+        self._last_message_ms = clock.now_ms()
+
+    # ---- from the follower
+
+    def receive(self, message: Buffer) -> None:
+        """Handle a message from the follower. Raises DecodeError on a protocol violation."""
+        if self.closed:
+            return  # stale: a newer stream may have replaced this one
+        for kind, number, body in frames.iter_frames(message):
+            if kind == frames.ACKNOWLEDGE:
+                (log_end,) = frames.unpack(frames.OFFSET_BODY, body)
+                self._acknowledged(number, log_end)
+            elif kind == frames.SUBSCRIBE:
+                self._subscribe(number, frames.decode_subscribe(body))
+            elif kind == frames.UNSUBSCRIBE:
+                if (subscription := self._subscriptions.get(number)) is not None:
+                    self.drop(subscription)
+                    subscription.end()
+            elif kind == frames.CANNOT_APPEND:
+                (code,) = frames.unpack(frames.CODE_BODY, body)
+                self._cannot_append(number, code)
+            elif kind == frames.LOG_START:
+                (log_start,) = frames.unpack(frames.OFFSET_BODY, body)
+                if (subscription := self._subscriptions.get(number)) is not None:
+                    subscription.log_start_saved(log_start)
+            elif kind == frames.COMPACTED:
+                self._compacted(number, Report(*frames.unpack(frames.COMPACTED_BODY, body)))
+            elif kind == frames.DISK_DELAY:
+                delay = DiskDelay(*frames.unpack(frames.DELAY_BODY, body))
+                if (subscription := self._subscriptions.get(number)) is not None:
+                    was_slow = subscription.slow
+                    subscription.disk_reported(delay)
+                    if subscription.slow != was_slow:
+                        self._queue.speed_changed(subscription)
+        self._queue.wake_if_waiting()  # acknowledgements free credit
+
+    def _subscribe(self, request: int, ask: Subscribe) -> None:
+        try:
+            if len(self._subscriptions) >= self._subscriptions_max:
+                raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "too many subscriptions")
+            subscription = Subscription(
+                self,
+                self._next_number,
+                self._find(ask.topic_id, ask.partition),
+                self.follower_id,
+                ask.log_end_offset,
+            )
+            verdict = subscription.admit(ask, request)
+        except ProtocolError as error:
+            body = frames.CODE_BODY.pack(error.code)
+            self._tell(frames.frame(frames.REFUSED, request, body))
+            return
+        match verdict:
+            case Diverging():
+                body = frames.DIVERGING_BODY.pack(verdict.leader_epoch, verdict.end_offset)
+                self._tell(frames.frame(frames.DIVERGING, request, body))
+            case ResetTo():
+                body = frames.OFFSET_BODY.pack(verdict.log_start_offset)
+                self._tell(frames.frame(frames.RESET, request, body))
+            case Matched():
+                self._admitted(request, ask, subscription)
+
+    def _admitted(self, request: int, ask: Subscribe, subscription: Subscription) -> None:
+        number = subscription.number
+        self._next_number += 1
+        partition = subscription.partition
+        body = frames.SUBSCRIBED_BODY.pack(
+            number, partition.high_watermark, partition.log_start_offset
+        )
+        log = partition.usable_log
+        if described := partition.compaction.describe(log, self.follower_id, ask.log_end_offset):
+            body += frames.LEADER_LOG.pack(*described)
+        self._tell(frames.frame(frames.SUBSCRIBED, request, body))
+        if partition.machine.is_out_as_full(self.follower_id):
+            # The follower needs only the two offsets, to free space. Commits must not wait for it.
+            code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
+            self._tell(frames.frame(frames.CANCELLED, number, code))
+            subscription.reported_full(ask.log_start_offset)
+            return
+        self._subscriptions[number] = subscription
+        subscription.begin(ask.broker_epoch)
+        subscription.log_start_saved(ask.log_start_offset)
+        self._queue.add(subscription)
+
+    def _acknowledged(self, number: int, log_end: int) -> None:
+        subscription = self._subscriptions.get(number)
+        if subscription is None:
+            return  # a late acknowledgement of an ended subscription
+        if log_end > subscription.position:
+            raise DecodeError(
+                f"broker {self.follower_id} acknowledges {log_end}; "
+                f"it was sent up to {subscription.position}"
+            )
+        self._queue.acknowledged(subscription, log_end)
+        partition = subscription.partition
+        subscription.progressed(log_end)
+        if (
+            subscription.active
+            and not subscription.queued
+            and subscription.position < partition.machine.log_end_offset
+        ):
+            self._queue.add_or_gather(subscription)
+
+    def _compacted(self, number: int, report: Report) -> None:
+        if (subscription := self._subscriptions.get(number)) is not None:
+            subscription.partition.compaction.on_report(self.follower_id, report)
+
+    def _cannot_append(self, number: int, code: int) -> None:
+        subscription = self._subscriptions.get(number)
+        if subscription is None:
+            return
+        partition = subscription.partition
+        logger.warning(
+            "broker %d cannot append to %s-%d (error %d)",
+            self.follower_id,
+            partition.topic,
+            partition.index,
+            code,
+        )
+        self.drop(subscription)
+        subscription.cannot_append()
+
+    # ---- from the partitions
+
+    def appended(self, subscription: Subscription, size: int) -> None:
+        """The leader appended `size` bytes to the subscription's partition."""
+        self._queue.appended(subscription, size)
+
+    def mark_state(self, subscription: Subscription) -> None:
+        """Send the new high watermark and log start offset with the next data or tick."""
+        self._untold[subscription] = None
+
+    def send_limits(self, subscription: Subscription, limits: Limits) -> None:
+        body = frames.LIMITS_BODY.pack(*limits)
+        self._tell(frames.frame(frames.COMPACTION_LIMITS, subscription.number, body))
+
+    def cancel(self, subscription: Subscription, code: ErrorCode) -> None:
+        """End a subscription and send the error code to the follower."""
+        self.drop(subscription)
+        body = frames.CODE_BODY.pack(code)
+        self._tell(frames.frame(frames.CANCELLED, subscription.number, body))
+
+    def _give_up(self, subscription: Subscription, code: ErrorCode) -> None:
+        """Cancel a subscription whose data cannot be read. The follower will subscribe again."""
+        if subscription.active:
+            subscription.end()
+            self.cancel(subscription, code)
+
+    def _send_elsewhere(self, subscription: Subscription) -> None:
+        """Make the follower subscribe again on its other stream (in-sync or catch-up)."""
+        subscription.end()
+        if self.catch_up:
+            subscription.note_arrived()
+        self.drop(subscription)
+        self._tell(frames.frame(frames.OTHER_STREAM, subscription.number))
+
+    def drop(self, subscription: Subscription) -> None:
+        """Forget a subscription. Its late acknowledgements are ignored."""
+        if self._subscriptions.pop(subscription.number, None) is None:
+            return
+        subscription.active = False
+        subscription.read = None
+        self._queue.forget(subscription)
+        self._untold.pop(subscription, None)
+        self._queue.wake_if_waiting()
+
+    # ---- to the follower
+
+    @property
+    def is_gathering(self) -> bool:
+        """Whether data is lingering, so that `next_message` is due again in ARRIVAL_MS_MAX."""
+        return self._queue.is_gathering
+
+    def next_message(self) -> list[Buffer] | None:
+        """Return the next message's buffers, or None: up to `message_bytes` plus one batch."""
+        parts: list[Buffer] = []
+        if self._control:  # first, since SUBSCRIBED must precede its DATA
+            self._add_control(parts)
+        size = self._queue.send(parts, self._message_bytes, self._add_data)
+        if self._control:  # reading may have ended a subscription
+            self._add_control(parts)
+        if not parts:
+            return None
+        self._last_message_ms = self._clock.now_ms()
+        if size:
+            self._queue.message_sent(self._last_message_ms)
+        return parts
+
+    def _add_control(self, parts: list[Buffer]) -> None:
+        parts.append(bytes(self._control))
+        self._control.clear()
+
+    def _add_data(self, parts: list[Buffer], subscription: Subscription, available: int) -> int:
+        """Add a DATA frame if there is data and credit. Return the size of its batches."""
+        partition = subscription.partition
+        position = subscription.position
+        share = self._partition_credit_bytes - subscription.in_flight_bytes
+        if (
+            subscription.in_flight_bytes
+            and share <= 0
+            and position < partition.machine.log_end_offset
+        ):
+            return 0  # an acknowledgement queues it again
+        try:
+            found = self._find_data(subscription, min(available, share))
+        except NotRepaired as error:
+            self._met_damage(parts, subscription, error)
+            return 0
+        except ProtocolError as error:
+            self._give_up(subscription, error.code)
+            return 0
+        if found is None:
+            return 0
+        batches, next_offset = found
+        size = sum(map(len, batches))
+        machine = partition.machine
+        parts.append(
+            frames.data_header(
+                subscription.number,
+                position,
+                machine.high_watermark,
+                partition.log_start_offset,
+                size,
+            )
+        )
+        parts.extend(batches)
+        subscription.position = next_offset
+        is_all = next_offset >= machine.log_end_offset
+        self._queue.sent(subscription, size, is_all=is_all)
+        partition.traffic.replication_bytes_out += size
+        self._untold.pop(subscription, None)
+        partition.feed.sent()
+        if subscription.throttled:
+            self._go_on_throttled(subscription)
+        elif not is_all or self.catch_up:
+            self._queue.add(subscription)
+        return size
+
+    def _met_damage(
+        self, parts: list[Buffer], subscription: Subscription, error: NotRepaired
+    ) -> None:
+        position = subscription.position
+        if (placeholder := subscription.skip_damage(error)) is None:
+            self._at_damage[subscription] = None
+        else:
+            body = frames.DAMAGED_BODY.pack(position, *placeholder)
+            parts.append(frames.frame(frames.DAMAGED, subscription.number, body))
+            self._queue.add(subscription)
+
+    def _go_on_throttled(self, subscription: Subscription) -> None:
+        """Requeue a throttled follower, or switch its stream at once if it has caught up.
+
+        Its next turn can be far off.
+        """
+        try:
+            arrived = subscription.has_arrived()
+        except ProtocolError as error:
+            self._give_up(subscription, error.code)
+            return
+        if arrived:
+            self._send_elsewhere(subscription)
+        else:
+            self._queue.add(subscription)
+
+    def _find_data(
+        self, subscription: Subscription, bytes_max: int
+    ) -> tuple[list[Buffer], int] | None:
+        """The next whole batches for the follower, and the offset after them.
+
+        None if there is nothing to send, if a thread still reads the batches from disk, or if the
+        follower's other stream (in-sync or catch-up) has to send them.
+        """
+        if subscription.read is not None:
+            batches, subscription.read = subscription.read, None
+            return [batches], next_offset_of(batches)
+        if (kept := subscription.find_kept(bytes_max)) is not None:
+            subscription.loads = 0
+            return kept
+        find = partial(subscription.find, bytes_max)
+        try:
+            found = from_cache(find) if subscription.loads < LOADS_MAX else find()
+        except NotCached as missing:
+            wanted = LogSlice(missing.file, missing.position, missing.size, 0, 0)
+            self._read_cold(subscription, wanted, is_for_look_up=True)
+            return None
+        subscription.loads = 0
+        if subscription.belongs_elsewhere(found):
+            self._send_elsewhere(subscription)
+            return None
+        if found is None or isinstance(found, tuple):
+            return found
+        if not self._reader.is_cached(found):
+            self._read_cold(subscription, found, is_for_look_up=False)
+            return None
+        try:
+            batches = found.read()
+        except OSError as error:
+            subscription.fail_reading(error)
+        return [batches], next_offset_of(batches)
+
+    def _read_cold(
+        self, subscription: Subscription, found: LogSlice, *, is_for_look_up: bool
+    ) -> None:
+        """Read in a thread: batches to send, or bytes that a look-up needs in the page cache."""
+        if self._cold_reads >= COLD_READS_MAX:
+            self._queue.add(subscription, wakes=False)  # woken when another read ends
+            return
+
+        def done(read: bytes | OSError) -> None:
+            self._cold_reads -= 1
+            subscription.reading = False
+            if not subscription.active:
+                pass  # ignore errors too: the partition may have another log by now
+            elif is_for_look_up:
+                subscription.loads += 1
+                self._queue.add(subscription)
+            elif isinstance(read, bytes):
+                subscription.read = read
+                self._queue.add(subscription)
+            else:
+                try:
+                    subscription.fail_reading(read)
+                except NotRepaired:
+                    self._at_damage[subscription] = None
+                except ProtocolError as error:
+                    self._give_up(subscription, error.code)
+            self._queue.wake_if_waiting()
+
+        self._cold_reads += 1
+        subscription.reading = True
+        self._reader.read(found, done)
+
+    def on_tick(self, now_ms: int) -> None:
+        """Send changed high watermarks and log start offsets, or a heartbeat if idle."""
+        while self._at_damage:
+            self._queue.add(self._at_damage.popitem()[0])
+        for subscription in self._untold:
+            partition = subscription.partition
+            body = frames.STATE_BODY.pack(partition.high_watermark, partition.log_start_offset)
+            self._control += frames.frame(frames.STATE, subscription.number, body)
+        self._untold.clear()
+        if not self._control and now_ms - self._last_message_ms >= self._keepalive_ms:
+            self._control += frames.frame(frames.HEARTBEAT, 0)
+        if self._control:
+            self._wake()
+        else:
+            self._queue.wake_if_waiting()
+
+    def close(self) -> None:
+        """End all subscriptions, and forget the offsets that the follower reported on them."""
+        self.closed = True
+        for subscription in [*self._subscriptions.values()]:
+            self.drop(subscription)
+            subscription.end()
+        self._queue.clear()
+        self._wake()
+
+    def _tell(self, encoded: bytes) -> None:
+        self._control += encoded
+        self._wake()

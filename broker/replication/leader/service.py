@@ -1,0 +1,249 @@
+"""Accepts replication streams on the leader, and runs a LeaderSession for each.
+
+The first message must arrive in time and name this cluster and broker. Otherwise the call is
+refused before any data is sent or state is kept.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from functools import partial
+
+import grpc
+import grpc.aio
+from google.protobuf.message import DecodeError as ProtobufDecodeError
+
+from broker.common.internal.messages import Message
+from broker.common.internal.server import CallContext, GrpcServer
+from broker.common.internal.stream import StreamClosed
+from broker.generated.replication_pb2 import (
+    STREAM_KIND_CATCH_UP,
+    STREAM_KIND_IN_SYNC,
+    StreamHello,
+    StreamWelcome,
+)
+from broker.replication.leader.cold_reads import ColdReads
+from broker.replication.leader.leader_session import LeaderSession
+from broker.replication.leader.send_queue import ARRIVAL_MS_MAX
+from broker.replication.replica import Replica
+from broker.replication.settings import ReplicationSettings
+from broker.replication.stream.frames import Buffer
+from broker.replication.stream.sender import Sender, next_tick
+from broker.replication.stream.transport import (
+    METHOD,
+    PROTOCOL_VERSION,
+    SERVICE,
+    ReplicaStream,
+)
+from broker.replication.throttle import Throttle
+from controller.callers import Caller
+from ottla.core.clock import Clock
+from ottla.core.errors import DecodeError
+from ottla.core.identifiers import Uuid
+
+logger = logging.getLogger(__name__)
+
+HELLO_BYTES_MAX = 1_024
+_CLOSED = "it was silent, or a newer stream took its place"
+
+
+class Refused(Exception):
+    """The handshake is rejected. The caller receives the error text."""
+
+
+class ReplicationService:
+    """Serves this broker's followers. `find` returns a replica or raises ProtocolError."""
+
+    def __init__(
+        self,
+        find: Callable[[Uuid, int], Replica],
+        settings: ReplicationSettings,
+        clock: Clock,
+    ) -> None:
+        self._find = find
+        self._settings = settings
+        self._clock = clock
+        self._reads = ColdReads()
+        self.throttle = Throttle(settings.throttled_rate_out)
+        """Limits the bytes sent to throttled replicas, across all streams."""
+        self._sessions: dict[tuple[int, int], LeaderSession] = {}
+        """Keyed by (follower id, stream kind)."""
+        self._epochs: dict[int, int] = {}
+        """Broker epochs of the followers in `_sessions`."""
+        self._heard: set[int] = set()
+
+    @property
+    def streams(self) -> tuple[tuple[int, int], ...]:
+        """(follower, kind) of the open streams."""
+        return tuple(self._sessions)
+
+    def take_heard(self) -> set[int]:
+        """Return the followers that sent a message on their in-sync stream since the last call."""
+        heard, self._heard = self._heard, set()
+        return heard
+
+    def close_stream(self, follower_id: int) -> bool:
+        """End the follower's in-sync stream. Returns whether it had one."""
+        session = self._sessions.get((follower_id, STREAM_KIND_IN_SYNC))
+        if session is not None:
+            session.close()
+        return session is not None
+
+    def close(self) -> None:
+        """Stop the threads that read from disk."""
+        self._reads.close()
+
+    def add_to_server(self, server: GrpcServer) -> None:
+        """Register the stream on the server of the internal listener, before it starts."""
+        handler: grpc.RpcMethodHandler[bytes, bytes] = grpc.stream_stream_rpc_method_handler(
+            self._call
+        )
+        server.add_generic_rpc_handlers(
+            (grpc.method_handlers_generic_handler(SERVICE, {METHOD: handler}),)
+        )
+
+    async def _call(self, _requests: object, context: CallContext) -> None:
+        try:
+            await self.serve(context.open_stream(), context)
+        except Refused as refusal:
+            logger.warning("refused a replication stream from %s: %s", context.peer(), refusal)
+            await context.abort(grpc.StatusCode.PERMISSION_DENIED, str(refusal))
+        except StreamClosed:
+            pass
+
+    async def serve(self, stream: ReplicaStream, caller: Caller) -> None:
+        """Serve one stream until it ends. A failed handshake raises Refused or StreamClosed."""
+        hello = await self._handshake(stream, caller)
+        settings = self._settings
+        sender = Sender(stream)
+        session = LeaderSession(
+            hello.follower_id,
+            find=self._find,
+            clock=self._clock,
+            wake=sender.wake,
+            flush=sender.flush,
+            credit_bytes=hello.credit_bytes,
+            partition_credit_bytes=hello.partition_credit_bytes,
+            message_bytes=settings.message_bytes,
+            keepalive_ms=settings.keepalive_ms,
+            subscriptions_max=settings.subscriptions_max,
+            reader=self._reads,
+            catch_up=hello.kind == STREAM_KIND_CATCH_UP,
+            throttle=self.throttle,
+        )
+        self._take_place(hello, session)
+        logger.info(
+            "broker %d %s from here on",
+            hello.follower_id,
+            "catches up" if session.catch_up else "follows",
+        )
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._send(session, sender))
+                group.create_task(self._tick(session))
+                await stream.read_each(partial(self._receive, session))
+        except* StreamClosed as closed:
+            logger.info("the stream of broker %d ended: %s", hello.follower_id, _first(closed))
+        except* DecodeError as broken:
+            logger.warning("closing broker %d's stream: %s", hello.follower_id, _first(broken))
+        finally:
+            session.close()
+            self._leave_place(hello, session)
+
+    def _receive(self, session: LeaderSession, message: Message) -> None:
+        session.receive(message)
+        if not (session.catch_up or session.closed):
+            self._heard.add(session.follower_id)
+
+    def _take_place(self, hello: StreamHello, session: LeaderSession) -> None:
+        """Register a session. Close the follower's old one of this kind; both if it restarted."""
+        follower_id = hello.follower_id
+        self._check_not_replaced(hello)  # a newer process may have connected during the handshake
+        replaced = self._epochs.get(follower_id) != hello.follower_broker_epoch
+        self._epochs[follower_id] = hello.follower_broker_epoch
+        for kind in (STREAM_KIND_IN_SYNC, STREAM_KIND_CATCH_UP):
+            if replaced or kind == hello.kind:
+                earlier = self._sessions.pop((follower_id, kind), None)
+                if earlier is not None:
+                    earlier.close()
+        self._sessions[follower_id, hello.kind] = session
+
+    def _check_not_replaced(self, hello: StreamHello) -> None:
+        if hello.follower_broker_epoch < self._epochs.get(hello.follower_id, -1):
+            # Otherwise the old process's acknowledgements would count for the new one.
+            raise Refused(f"another process has registered as broker {hello.follower_id}")
+
+    def _leave_place(self, hello: StreamHello, session: LeaderSession) -> None:
+        follower_id = hello.follower_id
+        if self._sessions.get((follower_id, hello.kind)) is session:
+            del self._sessions[follower_id, hello.kind]
+        if all(follower != follower_id for follower, _ in self._sessions):
+            self._epochs.pop(follower_id, None)
+
+    async def _handshake(self, stream: ReplicaStream, caller: Caller) -> StreamHello:
+        settings = self._settings
+        try:
+            async with asyncio.timeout(settings.handshake_ms_max / 1000):
+                first = await stream.read()
+        except TimeoutError as error:
+            raise Refused("no hello came in time") from error
+        hello = StreamHello()
+        try:
+            if len(first) > HELLO_BYTES_MAX:
+                raise Refused("the hello is too large")
+            hello.ParseFromString(bytes(first))
+        except ProtobufDecodeError as error:
+            raise Refused("the first message is no hello") from error
+        if hello.cluster_id != settings.cluster_id:
+            raise Refused("this node belongs to another cluster")
+        if hello.protocol_version != PROTOCOL_VERSION:
+            raise Refused(f"protocol version {PROTOCOL_VERSION} is spoken here")
+        if hello.leader_id != settings.node_id:
+            raise Refused(f"this is node {settings.node_id}, not {hello.leader_id}")
+        if hello.follower_id == settings.node_id:
+            raise Refused(f"node {settings.node_id} does not follow itself")
+        if (fault := caller.fault_as(hello.follower_id)) is not None:
+            raise Refused(fault)
+        if hello.kind not in (STREAM_KIND_IN_SYNC, STREAM_KIND_CATCH_UP):
+            raise Refused(f"no stream of kind {hello.kind} is known")
+        self._check_not_replaced(hello)
+        welcome = StreamWelcome(
+            protocol_version=PROTOCOL_VERSION,
+            leader_id=settings.node_id,
+            heartbeat_interval_ms=settings.keepalive_ms,
+        )
+        await stream.write(welcome.SerializeToString())
+        return hello
+
+    async def _send(self, session: LeaderSession, sender: Sender) -> None:
+        loop, timer_due = asyncio.get_running_loop(), 0.0
+
+        def next_message() -> list[Buffer] | None:
+            nonlocal timer_due
+            if (parts := session.next_message()) is not None:
+                return parts
+            if session.closed:
+                raise StreamClosed(_CLOSED)
+            # One timer serves many messages. It may fire a little early.
+            if session.is_gathering and loop.time() >= timer_due:
+                timer_due = loop.time() + ARRIVAL_MS_MAX / 2000
+                loop.call_later(ARRIVAL_MS_MAX / 1000, sender.wake)
+            return None
+
+        await sender.run(next_message)
+
+    async def _tick(self, session: LeaderSession) -> None:
+        while True:
+            await next_tick(self._settings.heartbeat_ms)
+            if session.closed:  # `_send` can wait forever for a peer that reads nothing
+                raise StreamClosed(_CLOSED)
+            session.on_tick(self._clock.now_ms())
+
+
+def _first(group: BaseExceptionGroup[BaseException]) -> BaseException:
+    error: BaseException = group
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error

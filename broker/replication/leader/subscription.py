@@ -1,0 +1,345 @@
+"""Replication of one partition to one follower, on the leader."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NoReturn, Protocol
+
+from broker.replication.compaction import Report, is_outdated
+from broker.replication.replica import Replica
+from broker.replication.state.disk_delay import SLOW_MS, DiskDelay
+from broker.replication.stream.frames import Buffer, Subscribe
+from broker.replication.stream.truncation import Verdict, decide_verdict
+from broker.replication.throttle import NOT_THROTTLED
+from ottla.core.errors import ErrorCode, ProtocolError
+from storage.compaction.deletions import Limits, Removed
+from storage.damage import NotRepaired
+
+if TYPE_CHECKING:
+    from storage.log import LogSlice
+
+FAR_BYTES = 16 * 1024 * 1024
+"""A follower outside the ISR that lags by more moves to the catch-up stream. This exceeds a
+partition's in-memory tail, and equals a stream's credit."""
+NEAR_BYTES = 4 * 1024 * 1024
+"""A follower within this lag returns to the in-sync stream, where commits may wait for it."""
+THROTTLED_NEAR_BYTES = 64 * 1024
+"""Replaces FAR_BYTES and NEAR_BYTES for a throttled follower, since only the catch-up stream can
+delay it without delaying commits. After its return, up to NEAR_BYTES of lag are sent undelayed."""
+
+
+class SubscriptionStream(Protocol):
+    """The part of LeaderSession that a subscription uses."""
+
+    @property
+    def catch_up(self) -> bool: ...
+    @property
+    def flush(self) -> Callable[[], None]: ...
+    def appended(self, subscription: Subscription, size: int) -> None: ...
+    def mark_state(self, subscription: Subscription) -> None: ...
+    def send_limits(self, subscription: Subscription, limits: Limits) -> None: ...
+    def cancel(self, subscription: Subscription, code: ErrorCode) -> None: ...
+    def drop(self, subscription: Subscription) -> None: ...
+
+
+class Subscription:
+    """The leader's state for sending one partition to one follower.
+
+    Nothing is sent until `admit` has verified that the follower's log is a prefix of the leader's.
+    The subscription then reads batches, reports the follower's progress to the state machine, and
+    chooses the in-sync or catch-up stream (SAFETY rule 11). LeaderSession decides when it sends.
+
+    `position` is the next offset to send. Methods that use the log can raise KAFKA_STORAGE_ERROR.
+    """
+
+    __slots__ = (
+        "active",
+        "catch_up",
+        "follower_id",
+        "gather_until_ms",
+        "gathered_bytes",
+        "in_flight",
+        "in_flight_bytes",
+        "large",
+        "limits",
+        "loads",
+        "number",
+        "partition",
+        "position",
+        "queued",
+        "read",
+        "reading",
+        "removed",
+        "session",
+        "slow",
+        "throttled",
+    )
+
+    def __init__(
+        self,
+        session: SubscriptionStream,
+        number: int,
+        partition: Replica,
+        follower_id: int,
+        position: int,
+    ) -> None:
+        self.session = session
+        self.catch_up = session.catch_up
+        self.number = number
+        self.partition = partition
+        self.follower_id = follower_id
+        self.position = position
+        self.in_flight: deque[tuple[int, int, int]] = deque()
+        """Unacknowledged frames, oldest first: (end offset, bytes, time sent)."""
+        self.in_flight_bytes = 0
+        self.gathered_bytes = 0
+        """Bytes written since the last frame was sent."""
+        self.gather_until_ms = 0
+        """Data may linger until this time, unless an acks=all producer waits for it."""
+        self.queued = False
+        self.large = False
+        """Whether the last or next frame has at least LARGE_BYTES."""
+        self.slow = False
+        """Whether the follower's disk is slow."""
+        self.throttled = False
+        """What `is_throttled` returned last; only set on the catch-up stream."""
+        self.loads = 0  # how often the current look-up has waited for the disk
+        self.reading = False
+        """True while a thread reads this subscription's data from disk."""
+        self.read: bytes | None = None
+        """Unsent batches that a thread has read, starting at `position`."""
+        self.limits: Limits | None = None
+        """The compaction limits last sent to the follower."""
+        self.removed = Removed()
+        """How far the leader had removed tombstones and markers when the subscription began."""
+        self.active = True
+
+    # ---- life cycle
+
+    def admit(self, ask: Subscribe, request: int) -> Verdict:
+        """Decide whether the follower's log is a prefix of the leader's, or must be truncated.
+
+        Raises INVALID_UPDATE_VERSION if a newer request has overtaken this one on the other stream,
+        since its offset may be stale. Raises NOT_LEADER_OR_FOLLOWER during probation
+        (probation.py), or if the follower learned of its assignment before the leader; the follower
+        retries. Raises FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the leader epochs differ.
+        """
+        partition = self.partition
+        machine = partition.machine
+        if self.follower_id not in machine.followers:
+            partition.check_leader(ask.leader_epoch)
+            raise ProtocolError(
+                ErrorCode.NOT_LEADER_OR_FOLLOWER, f"broker {self.follower_id} is no replica yet"
+            )
+        if not machine.on_subscribe_request(self.follower_id, ask.broker_epoch, request):
+            raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, "it has asked anew since")
+        self.disk_reported(ask.disk)
+        probation = partition.probation
+        if probation and probation.leader_epoch == ask.leader_epoch == machine.leader_epoch:
+            probation.on_follower(
+                self.follower_id,
+                partition.host.clock.now_ms(),
+                is_longer=ask.log_end_offset > machine.epoch_start_offset,
+            )
+        partition.check_leader(ask.leader_epoch)
+        log = partition.usable_log
+        return decide_verdict(ask, log.epochs.entries, log.log_start_offset, log.log_end_offset)
+
+    def begin(self, broker_epoch: int) -> None:
+        """Start serving the follower at `position`, after `admit` has matched its log."""
+        partition = self.partition
+        partition.feed.add(self)
+        self.removed = partition.usable_log.deletions.removed
+        partition.compaction.on_report(self.follower_id, Report())  # it may have another log now
+        # In durable mode or on a slow disk, the offset may not be synced or written yet, so only
+        # acknowledgements count. On the catch-up stream no offset counts: acks=all would wait for
+        # the follower as soon as it reached the log end of the time when it subscribed.
+        counts = not (partition.durable or self.catch_up or self.slow)
+        position = self.position if counts else None
+        partition.run(
+            partition.machine.on_subscribed(
+                self.follower_id, broker_epoch, position, partition.host.clock.now_ms()
+            )
+        )
+
+    def reported_full(self, log_start_offset: int) -> None:
+        """Record the log start offset of a follower whose disk is too full to receive data."""
+        partition = self.partition
+        partition.run(partition.machine.on_full_follower(self.follower_id, log_start_offset))
+
+    def end(self) -> None:
+        """Forget the follower's position, unless a newer subscription has replaced this one."""
+        partition = self.partition
+        if partition.feed.remove(self):
+            partition.machine.on_unsubscribed(self.follower_id)
+
+    # ---- from the follower
+
+    def progressed(self, log_end_offset: int) -> None:
+        """Record the follower's acknowledgement. Those on the catch-up stream are ignored."""
+        if self.catch_up:
+            return
+        partition = self.partition
+        partition.run(
+            partition.machine.on_progress(
+                self.follower_id, log_end_offset, partition.host.clock.now_ms()
+            )
+        )
+
+    def disk_reported(self, delay: DiskDelay) -> None:
+        """The follower has reported the delay of its disk."""
+        self.slow = delay.now_ms >= SLOW_MS
+        self.partition.machine.on_disk_delay(self.follower_id, delay)
+        if self.slow:
+            self.partition.host.watch_disks(self.partition)
+
+    def log_start_saved(self, log_start_offset: int) -> None:
+        """The follower has saved its log start offset (record_deletion.py)."""
+        partition = self.partition
+        partition.run(partition.machine.on_follower_log_start(self.follower_id, log_start_offset))
+
+    def cannot_append(self) -> None:
+        """Unsubscribe a follower that cannot append, and shrink the ISR (SAFETY rule 9)."""
+        partition = self.partition
+        if partition.feed.remove(self):
+            partition.run(
+                partition.machine.on_cannot_append(self.follower_id, partition.host.clock.now_ms())
+            )
+
+    # ---- from the feed (Subscriber)
+
+    def appended(self, size: int) -> None:
+        self.session.appended(self, size)
+
+    def flush(self) -> None:
+        self.session.flush()
+
+    def state_changed(self) -> None:
+        self.session.mark_state(self)
+
+    def send_limits(self, limits: Limits) -> None:
+        if limits != self.limits:
+            self.limits = limits
+            self.session.send_limits(self, limits)
+
+    def cancel(self, code: ErrorCode) -> None:
+        self.session.cancel(self, code)
+
+    def drop(self) -> None:
+        self.session.drop(self)
+
+    # ---- reading
+
+    def find_kept(self, bytes_max: int) -> tuple[list[Buffer], int] | None:
+        """The fast path of `find`: return batches from memory for an ISR member, or else None."""
+        partition = self.partition
+        if self.catch_up or self.follower_id not in partition.machine.maximal_isr:
+            return None
+        return partition.feed.tail.read(self.position, bytes_max)
+
+    def find(self, bytes_max: int) -> tuple[list[Buffer], int] | LogSlice | None:
+        """Return whole batches from `position` on and their end offset, or None at the log end.
+
+        Batches on disk are returned as a slice. Reading it verifies them, so damage never reaches a
+        follower. Raises OFFSET_OUT_OF_RANGE if retention or compaction has overtaken the follower,
+        or NotRepaired at a damaged range.
+        """
+        partition = self.partition
+        try:
+            log = partition.usable_log
+            if is_outdated(self.position, self.removed, log.deletions.removed):
+                raise ProtocolError(ErrorCode.OFFSET_OUT_OF_RANGE, "compaction has overtaken it")
+            return partition.feed.find(log, self.position, bytes_max)
+        except ProtocolError as error:
+            partition.note_failure(error)
+            raise
+
+    def skip_damage(self, error: NotRepaired) -> tuple[int, int] | None:
+        """Move past damage that takes long to repair. Return the end offset and the leader epoch
+        of the follower's placeholder, or None if the follower has to wait."""
+        partition, position = self.partition, self.position
+        log = partition.usable_log
+        damage = log.damage.at(position)
+        if damage is None or error.wait_ms or not partition.host.sends_placeholders:
+            return None
+        later_epochs = (start for _, start in log.epochs.entries if start > position)
+        self.position = min([damage.end_offset, *later_epochs])
+        partition.run(partition.machine.on_placeholder_sent(position, self.position))
+        leader_epoch = log.epochs.epoch_at(position)
+        return self.position, -1 if leader_epoch is None else leader_epoch
+
+    def fail_reading(self, error: OSError) -> NoReturn:
+        """Handle an I/O error on a slice that `find` returned. Always raises."""
+        partition = self.partition
+        try:
+            partition.usable_log.fail_reading(error)
+        except ProtocolError as failure:
+            partition.note_failure(failure)
+            raise
+
+    # ---- throttling and the choice of the stream
+
+    def is_throttled(self) -> bool:
+        """Whether the follower is outside the ISR, and the topic throttles it or its leader."""
+        partition = self.partition
+        throttled = partition.throttled
+        if throttled is NOT_THROTTLED or self._is_in_sync():
+            return False
+        return throttled.sends(partition.machine.node_id) or throttled.takes(self.follower_id)
+
+    def is_throttled_here(self) -> bool:
+        """Whether the data sent counts against leader.replication.throttled.rate."""
+        partition = self.partition
+        throttled = partition.throttled
+        if throttled is NOT_THROTTLED or self._is_in_sync():
+            return False
+        return throttled.sends(partition.machine.node_id)
+
+    def belongs_elsewhere(self, found: tuple[list[Buffer], int] | LogSlice | None) -> bool:
+        """Whether the follower should switch streams, given the result of `find` (SAFETY rule 11).
+
+        An ISR member stays on the in-sync stream, because acks=all waits for it. Other followers
+        move to the catch-up stream while they lag far behind. Throttled ones move at a small lag.
+        """
+        if found is None:
+            return self.catch_up
+        partition = self.partition
+        if self.catch_up:
+            if self.is_throttled():
+                return not self._lags_by_more(THROTTLED_NEAR_BYTES, found)
+            if isinstance(found, tuple):
+                return True
+            return not partition.usable_log.holds_more_than(found, NEAR_BYTES)
+        if self.follower_id in partition.machine.maximal_isr:
+            return False
+        if self.is_throttled():
+            follower = partition.machine.followers.get(self.follower_id)
+            arrived = follower is not None and follower.arrived
+            return self._lags_by_more(NEAR_BYTES if arrived else THROTTLED_NEAR_BYTES, found)
+        if isinstance(found, tuple):
+            return False
+        return partition.usable_log.holds_more_than(found, FAR_BYTES)
+
+    def has_arrived(self) -> bool:
+        """Whether a throttled follower is near enough to leave the catch-up stream."""
+        return not self._lags_by_more(THROTTLED_NEAR_BYTES)
+
+    def note_arrived(self) -> None:
+        """The follower moves to the in-sync stream."""
+        self.partition.machine.on_arrived(self.follower_id)
+
+    def _is_in_sync(self) -> bool:
+        return self.follower_id in self.partition.machine.maximal_isr
+
+    def _lags_by_more(
+        self, bytes_max: int, found: tuple[list[Buffer], int] | LogSlice | None = None
+    ) -> bool:
+        """Whether more than `bytes_max` remain to be sent. Can raise OFFSET_OUT_OF_RANGE."""
+        log = self.partition.usable_log
+        if found is None or isinstance(found, tuple):
+            try:
+                found = log.read(self.position, 1, end_offset=log.log_end_offset)
+            except NotRepaired:
+                return self.catch_up  # the follower stays on its stream
+        return found is not None and log.holds_more_than(found, bytes_max)

@@ -1,0 +1,1 @@
+"""Opens and removes the logs of this broker's replicas."""

@@ -1,0 +1,57 @@
+"""The logs of replicas that a reassignment has removed, while a repair may still need them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from broker.replication.logs.replica_logs import PartitionKey
+    from storage.log import Log
+    from storage.manager import LogManager
+
+
+class LeavingLogs:
+    """Keeps the logs of removed replicas open until broker/repair/handover.py is done with them.
+
+    `clean_up` is called if a folder remains.
+    """
+
+    def __init__(self, logs: LogManager, clean_up: Callable[[], object]) -> None:
+        self.on_kept: Callable[[Log, bool], object] | None = None
+        """Called with (log, is_copied) for each log that is kept."""
+        self._logs = logs
+        self._clean_up = clean_up
+        self._kept: dict[PartitionKey, Log] = {}
+
+    def __iter__(self) -> Iterator[Log]:
+        return iter([*self._kept.values()])
+
+    def get(self, key: PartitionKey) -> Log | None:
+        return self._kept.get(key)
+
+    def keep(self, log: Log, *, is_copied: bool) -> bool:
+        """Return whether the log stays open. `is_copied`: the reassignment has added a replica."""
+        if self.on_kept is None or not log.usable or log.log_start_offset == log.log_end_offset:
+            return False
+        self._kept[log.topic_id, log.partition] = log
+        self.on_kept(log, is_copied)
+        return True
+
+    def delete(self, log: Log) -> None:
+        if self._forget(log):
+            why = "its partition has moved to other brokers"
+            self._logs.delete_log(log.topic_id, log.partition, why)
+
+    def release(self, log: Log) -> None:
+        """Close the log. Its folder is kept, as stray unless the replica is assigned again."""
+        if self._forget(log):
+            self._logs.release_log(log.topic_id, log.partition)
+            self._clean_up()
+
+    def _forget(self, log: Log) -> bool:
+        key = (log.topic_id, log.partition)
+        if self._kept.get(key) is not log:
+            return False
+        del self._kept[key]
+        return True

@@ -1,0 +1,121 @@
+"""Tracks the requests that wait for the high or the low watermark. No I/O.
+
+A waiter is released once the watermark is at or above its offset. It stores no leader epoch,
+because a new epoch fails all waiters (SAFETY rule 8).
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterator, Mapping
+
+from broker.replication.state.progress import BrokerView, FollowerProgress
+
+UNKNOWN = -1
+OFFSET_MAX = 2**63 - 1
+
+
+class OffsetWaiters:
+    """A heap of waiters, ordered by offset. `ids` must ascend; several heaps may share it."""
+
+    __slots__ = ("_heap", "_ids", "_waiting")
+
+    def __init__(self, ids: Iterator[int]) -> None:
+        self._heap: list[tuple[int, int]] = []
+        self._waiting: set[int] = set()
+        self._ids = ids
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def add(self, next_offset: int) -> int:
+        """Add a waiter and return its id."""
+        waiter = next(self._ids)
+        heapq.heappush(self._heap, (next_offset, waiter))
+        self._waiting.add(waiter)
+        return waiter
+
+    def forget(self, waiter: int) -> None:
+        """Remove a waiter whose client gave up. Unknown ids are ignored."""
+        self._waiting.discard(waiter)
+        if len(self._heap) > 64 and len(self._heap) > 4 * len(self._waiting):
+            # Otherwise timed-out waiters pile up while the partition cannot commit.
+            self._heap = [entry for entry in self._heap if entry[1] in self._waiting]
+            heapq.heapify(self._heap)
+
+    def release(self, watermark: int) -> tuple[int, ...]:
+        """Remove and return the waiters at or below `watermark`, lowest first."""
+        heap = self._heap
+        if not heap or heap[0][0] > watermark:
+            return ()
+        released = []
+        while heap and heap[0][0] <= watermark:
+            waiter = heapq.heappop(heap)[1]
+            if waiter in self._waiting:
+                self._waiting.discard(waiter)
+                released.append(waiter)
+        return tuple(released)
+
+    def take_above(self, offset: int) -> tuple[int, ...]:
+        """Remove and return the waiters above `offset`, oldest first."""
+        waiters = self._waiting.intersection(waiter for end, waiter in self._heap if end > offset)
+        self._waiting -= waiters
+        return tuple(sorted(waiters))
+
+    def take_all(self) -> tuple[int, ...]:
+        """Remove and return all waiters, oldest first."""
+        waiters = tuple(sorted(self._waiting))
+        self._waiting.clear()
+        self._heap.clear()
+        return waiters
+
+
+class LowWatermark:
+    """The lowest log start offset of the leader and its live followers (KIP-107).
+
+    DeleteRecords requests wait for it. Only offsets saved on disk count, so a crash after the
+    response restores no deleted record. It is -1 until every live follower has reported.
+
+    `saved` is this broker's own saved log start offset.
+    """
+
+    __slots__ = ("_waiters", "saved")
+
+    def __init__(self, ids: Iterator[int]) -> None:
+        self.saved = 0
+        self._waiters = OffsetWaiters(ids)
+
+    def offset(
+        self, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
+    ) -> int:
+        return min(self.saved, self.offset_of_followers(followers, brokers))
+
+    @staticmethod
+    def offset_of_followers(
+        followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
+    ) -> int:
+        """The lowest log start offset of the live followers, or OFFSET_MAX if there are none."""
+        lowest = OFFSET_MAX
+        for replica, follower in followers.items():
+            broker = brokers.get(replica)
+            if broker is not None and broker.eligible:
+                start = follower.log_start_offset
+                lowest = min(lowest, UNKNOWN if start is None else start)
+        return lowest
+
+    def add(self, before_offset: int) -> int:
+        return self._waiters.add(before_offset)
+
+    def forget(self, waiter: int) -> None:
+        self._waiters.forget(waiter)
+
+    def release(
+        self, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
+    ) -> tuple[int, ...]:
+        """Remove and return the waiters at or below the low watermark."""
+        if not len(self._waiters):
+            return ()
+        return self._waiters.release(self.offset(followers, brokers))
+
+    def take_all(self) -> tuple[int, ...]:
+        return self._waiters.take_all()

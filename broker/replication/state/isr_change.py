@@ -1,0 +1,165 @@
+"""Decides which ISR change a leader proposes (SAFETY rule 5, KIP-841, KIP-903). No I/O.
+
+At most one change is pending. Removals have priority, because they can unblock the high watermark.
+A follower leaves if it has not caught up for `replica_lag_ms_max`, cannot append, or is silent. It
+joins once it has reached the high watermark and the start of the leader epoch.
+
+A member also leaves if its disk has been far slower than the others' for some seconds
+(disk_delay.py). If that is the leader, it proposes the ISR without itself, and the controller
+elects another member. A replica with such a disk joins only if the ISR needs it.
+
+A leader *resigns* if it would fall below min.insync.replicas without its silent followers, while
+they alone reach that number. It proposes one of them as the only ISR member, for two reasons:
+
+- The successor may be dead and not yet fenced. With so small an ISR the high watermark stands
+  still, and the other members, the leader included, stay eligible (rule 6).
+- The successor has nobody in its ISR to resign to. If no broker reaches another, the leadership
+  therefore moves only once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+from broker.replication.state.disk_delay import NO_DELAY, DiskDelay, is_far_slower
+from broker.replication.state.isr import (
+    UNKNOWN_BROKER_EPOCH,
+    IsrChange,
+    PendingExpand,
+    PendingShrink,
+)
+from broker.replication.state.progress import BrokerView, FollowerProgress
+
+
+@dataclass(frozen=True, slots=True)
+class IsrFacts:
+    """The leader's inputs to an ISR decision. `members` is the committed ISR."""
+
+    node_id: int
+    leader_epoch: int
+    partition_epoch: int
+    replicas: tuple[int, ...]
+    members: tuple[int, ...]
+    high_watermark: int
+    epoch_start_offset: int
+    replica_lag_ms_max: int
+    required_in_sync: int = 1
+    """min(min.insync.replicas, replication factor)."""
+    unreachable: frozenset[int] = frozenset()
+    """Brokers from which this broker cannot replicate."""
+    own_disk: DiskDelay = NO_DELAY
+    slow: int | None = None
+    """A member whose disk has been far slower than the others' for long enough."""
+
+
+def decide_isr_change(
+    facts: IsrFacts,
+    followers: Mapping[int, FollowerProgress],
+    brokers: Mapping[int, BrokerView],
+    now_ms: int,
+) -> PendingExpand | PendingShrink | None:
+    """Return the ISR change to propose, or None if none is needed."""
+    members = facts.members
+    removed = frozenset(
+        replica
+        for replica, follower in followers.items()
+        if replica in members and not follower.in_time(now_ms, facts.replica_lag_ms_max)
+    )
+    if removed:
+        left = tuple(member for member in members if member not in removed)
+        if len(left) < facts.required_in_sync <= len(members):
+            left = _successor(facts, followers, brokers) or left
+            removed = frozenset(members).difference(left)
+        return PendingShrink(members, removed, _change(facts, left, followers, brokers))
+    if facts.slow is not None:
+        left = tuple(member for member in members if member != facts.slow)
+        change = _change(facts, left, followers, brokers)
+        return PendingShrink(members, frozenset([facts.slow]), replace(change, slow=facts.slow))
+    for replica, follower in followers.items():
+        if (
+            replica not in members
+            and _may_join(facts, replica, follower, brokers.get(replica), now_ms)
+            and not is_too_slow(facts, followers, replica, follower.disk.recent_ms)
+        ):
+            change = _change(facts, (*members, replica), followers, brokers)
+            return PendingExpand(members, replica, change)
+    return None
+
+
+def is_too_slow(
+    facts: IsrFacts, followers: Mapping[int, FollowerProgress], replica: int, delay_ms: int
+) -> bool:
+    """Whether enough other members of the ISR are connected, and have far faster disks."""
+    others = (
+        facts.own_disk if member == facts.node_id else followers[member].disk
+        for member in facts.members
+        if member != replica
+        and (member == facts.node_id or followers[member].log_end_offset is not None)
+    )
+    return is_far_slower(delay_ms, others, facts.required_in_sync)
+
+
+def _successor(
+    facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
+) -> tuple[int, ...]:
+    """The one-member ISR with which the leader resigns, or () if resigning would not help."""
+    silent = [
+        replica
+        for replica in facts.replicas
+        if replica in followers
+        and followers[replica].silent
+        and replica in brokers
+        and brokers[replica].eligible
+    ]
+    if len(silent) < facts.required_in_sync:
+        return ()
+    return tuple(replica for replica in silent if replica in facts.members)[:1]
+
+
+def _may_join(
+    facts: IsrFacts,
+    replica: int,
+    follower: FollowerProgress,
+    broker: BrokerView | None,
+    now_ms: int,
+) -> bool:
+    """Whether a follower may join the ISR.
+
+    It must have caught up recently, or the next tick would remove it again. The preferred leader
+    joins only if this broker can replicate from it, or it would repeatedly be elected and resign.
+    """
+    end = follower.log_end_offset
+    return (
+        end is not None
+        and end >= facts.high_watermark
+        and end >= facts.epoch_start_offset
+        and replica in facts.replicas
+        and not (replica == facts.replicas[0] and replica in facts.unreachable)
+        and follower.in_time(now_ms, facts.replica_lag_ms_max)
+        and follower.eligible(broker)
+    )
+
+
+def _change(
+    facts: IsrFacts,
+    members: tuple[int, ...],
+    followers: Mapping[int, FollowerProgress],
+    brokers: Mapping[int, BrokerView],
+) -> IsrChange:
+    return IsrChange(
+        facts.leader_epoch,
+        facts.partition_epoch,
+        tuple((member, _broker_epoch(member, followers, brokers)) for member in members),
+    )
+
+
+def _broker_epoch(
+    member: int, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
+) -> int:
+    """The broker epoch with which the member subscribed, or else its registered one."""
+    follower = followers.get(member)
+    if follower is not None and follower.broker_epoch is not None:
+        return follower.broker_epoch
+    broker = brokers.get(member)
+    return UNKNOWN_BROKER_EPOCH if broker is None else broker.broker_epoch

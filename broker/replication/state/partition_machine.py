@@ -1,0 +1,649 @@
+"""The replication state machine of one partition on one broker. No I/O, no clock.
+
+Invariants, checked by property tests:
+
+- The high watermark never falls within a leader epoch. It does not advance while the ISR is smaller
+  than required (SAFETY rule 6).
+- It advances only to an offset that the whole maximal ISR has reached (SAFETY rule 5).
+- At most one ISR change is pending. Only the controller's response or metadata with a higher
+  partition epoch settles it, never a time-out.
+- A waiting request succeeds only in the leader epoch in which it began (SAFETY rule 8).
+
+Only the `on_…`, `wait…` and `forget` methods change the state. The `on_…` methods return effects,
+which replica.py performs in order. README.md lists the states.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from enum import Enum
+from itertools import count
+
+from broker.replication.state.commit_waiters import LowWatermark, OffsetWaiters
+from broker.replication.state.disk_delay import LEAVE_AFTER_MS, NO_DELAY, SLOW_MS, DiskDelay
+from broker.replication.state.isr import (
+    BecameFollower,
+    BecameLeader,
+    CommittedIsr,
+    Effect,
+    HighWatermarkMoved,
+    IsrChange,
+    IsrState,
+    ProposeIsr,
+    WaitersFailed,
+    WaitersReleased,
+)
+from broker.replication.state.isr_change import IsrFacts, decide_isr_change, is_too_slow
+from broker.replication.state.progress import BrokerView, FollowerProgress, PartitionView
+from ottla.core.checks import check
+from ottla.core.errors import ErrorCode, ProtocolError
+
+REFUSAL_PAUSE_MS = 500
+"""The pause after a refused ISR change, so that newer broker registrations can arrive."""
+
+
+class Role(Enum):
+    OFFLINE = "offline"
+    """No usable log: nothing is appended or read."""
+    FOLLOWER = "follower"
+    """Another broker leads, or none does."""
+    LEADER = "leader"
+
+
+class PartitionMachine:
+    """Decides a partition's role, ISR and high watermark.
+
+    `log_end_offset` is the end of this broker's written data. The leader's high watermark advances
+    at most to `counted_end`: the same offset, or in durable mode the end of synced data (SAFETY
+    rule 9).
+    """
+
+    __slots__ = (
+        "_adding",
+        "_brokers",
+        "_full_replicas",
+        "_own_disk",
+        "_quiet_until_ms",
+        "_slow_since_ms",
+        "_unreachable",
+        "_waiters",
+        "_write_waiters",
+        "counted_end",
+        "epoch_start_offset",
+        "followers",
+        "high_watermark",
+        "is_suspended",
+        "isr_state",
+        "leader_epoch",
+        "leader_id",
+        "log_end_offset",
+        "low_watermark",
+        "maximal_isr",
+        "min_insync_replicas",
+        "node_id",
+        "partition_epoch",
+        "replica_lag_ms_max",
+        "replicas",
+        "role",
+    )
+
+    def __init__(
+        self,
+        node_id: int,
+        *,
+        high_watermark: int,
+        log_end_offset: int,
+        min_insync_replicas: int,
+        replica_lag_ms_max: int,
+        brokers: Mapping[int, BrokerView],
+    ) -> None:
+        self.node_id = node_id
+        self.role = Role.FOLLOWER
+        self.is_suspended = False
+        """While this is set, the replica is a follower even if it is elected."""
+        self.leader_id: int | None = None
+        self.leader_epoch = -1
+        self.partition_epoch = -1
+        self.replicas: tuple[int, ...] = ()
+        self._adding = 0
+        self._full_replicas: tuple[int, ...] = ()
+        self.isr_state: IsrState = CommittedIsr(())
+        self.maximal_isr: frozenset[int] = frozenset()
+        self.min_insync_replicas = min_insync_replicas
+        self.replica_lag_ms_max = replica_lag_ms_max
+        self.high_watermark = high_watermark
+        self.log_end_offset = log_end_offset
+        self.counted_end = log_end_offset
+        self.epoch_start_offset = 0
+        self.followers: dict[int, FollowerProgress] = {}
+        self._brokers = brokers
+        self._unreachable: frozenset[int] = frozenset()
+        ids = count(1)
+        self._waiters = OffsetWaiters(ids)
+        self._write_waiters = OffsetWaiters(ids)
+        self.low_watermark = LowWatermark(ids)
+        self._quiet_until_ms: int | None = None
+        self._own_disk = NO_DELAY
+        self._slow_since_ms: dict[int, int] | None = None
+
+    # ---- state
+
+    @property
+    def is_leader(self) -> bool:
+        return self.role is Role.LEADER
+
+    @property
+    def isr(self) -> tuple[int, ...]:
+        """The committed ISR."""
+        return self.isr_state.members
+
+    @property
+    def enough_replicas(self) -> bool:
+        """Whether the committed ISR has min(min.insync.replicas, replication factor) members.
+
+        Replicas being added do not raise the factor, as in the controller's elections (SAFETY rule
+        6).
+        """
+        in_sync = len(self.isr_state.members)
+        return in_sync >= self.min_insync_replicas or in_sync >= len(self.replicas) - self._adding
+
+    @property
+    def is_adding_replicas(self) -> bool:
+        return self._adding > 0
+
+    @property
+    def low_watermark_offset(self) -> int:
+        """The lowest saved log start offset of the live replicas, or -1 until all have reported."""
+        return self.low_watermark.offset(self.followers, self._brokers)
+
+    @property
+    def low_watermark_of_followers(self) -> int:
+        """The low watermark without the leader, or OFFSET_MAX if no follower is alive."""
+        return self.low_watermark.offset_of_followers(self.followers, self._brokers)
+
+    @property
+    def pending_change(self) -> IsrChange | None:
+        state = self.isr_state
+        return None if isinstance(state, CommittedIsr) else state.change
+
+    @property
+    def has_slow_disk(self) -> bool:
+        """Whether a member of the ISR reports a slow disk, so that `on_tick` is needed often."""
+        return self._own_disk.now_ms >= SLOW_MS or any(
+            follower.disk.now_ms >= SLOW_MS and replica in self.maximal_isr
+            for replica, follower in self.followers.items()
+        )
+
+    def is_out_as_full(self, replica: int) -> bool:
+        """Whether the replica is outside the ISR, and cannot join because its disk is full."""
+        return replica in self._full_replicas and replica not in self.maximal_isr
+
+    # ---- metadata
+
+    def on_metadata(
+        self,
+        view: PartitionView,
+        *,
+        log_end_offset: int,
+        now_ms: int,
+        counted_end: int | None = None,
+        queued_end: int | None = None,
+    ) -> Sequence[Effect]:
+        """Apply committed metadata, unless it is stale (SAFETY rule 13).
+
+        A new leader's epoch starts at `queued_end`, after the batches still queued for writing.
+        `queued_end` and `counted_end` default to `log_end_offset`.
+        """
+        if view.leader_epoch < self.leader_epoch or view.partition_epoch <= self.partition_epoch:
+            return ()
+        effects: list[Effect] = []
+        new_epoch = view.leader_epoch > self.leader_epoch
+        self.leader_id = view.leader_id
+        self.leader_epoch = view.leader_epoch
+        self.partition_epoch = view.partition_epoch
+        self.replicas = view.replicas
+        self._adding = len(view.adding_replicas)
+        self._full_replicas = view.full_replicas
+        self._set_isr(CommittedIsr(view.isr))
+        if self.role is Role.OFFLINE:
+            return effects
+        if new_epoch:
+            self._fail_all(effects, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            self.log_end_offset = log_end_offset
+            self.counted_end = log_end_offset if counted_end is None else counted_end
+            self.followers.clear()
+            self._quiet_until_ms = self._slow_since_ms = None
+            if view.leader_id == self.node_id and not self.is_suspended:
+                self.role = Role.LEADER
+                self.epoch_start_offset = log_end_offset if queued_end is None else queued_end
+                effects.append(BecameLeader(view.leader_epoch, self.epoch_start_offset))
+            else:
+                self.role = Role.FOLLOWER
+                effects.append(BecameFollower(view.leader_epoch, view.leader_id))
+        if self.role is Role.LEADER:
+            self._sync_followers(now_ms)
+            self._after_isr_change(effects, now_ms)
+            self._release_deletions(effects)
+        return effects
+
+    def on_suspended(self) -> Sequence[Effect]:
+        """Stop leading until `on_resumed`, while the log is refilled from the archive."""
+        self.is_suspended = True
+        if self.role is not Role.LEADER:
+            return ()
+        effects: list[Effect] = []
+        self._fail_all(effects, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        self.role = Role.FOLLOWER
+        self.followers.clear()
+        return [*effects, BecameFollower(self.leader_epoch, None)]
+
+    def on_resumed(
+        self, *, log_end_offset: int, counted_end: int, queued_end: int, now_ms: int
+    ) -> Sequence[Effect]:
+        """End the suspension, and lead if elected. `on_metadata` describes the offsets."""
+        self.is_suspended = False
+        if self.role is not Role.FOLLOWER or self.leader_id != self.node_id:
+            return ()
+        self.role, self.epoch_start_offset = Role.LEADER, queued_end
+        self.log_end_offset, self.counted_end = log_end_offset, counted_end
+        effects: list[Effect] = [BecameLeader(self.leader_epoch, queued_end)]
+        self._sync_followers(now_ms)
+        self._after_isr_change(effects, now_ms)
+        return effects
+
+    def on_brokers(self, brokers: Mapping[int, BrokerView], now_ms: int) -> Sequence[Effect]:
+        """Apply new broker registrations and recheck the ISR. Keeps a reference to `brokers`."""
+        self._brokers = brokers
+        for replica, follower in self.followers.items():
+            broker = brokers.get(replica)
+            known = follower.broker_epoch
+            if broker is not None and known is not None and broker.broker_epoch > known:
+                follower.forget_position()  # the follower restarted and may have lost records
+        effects: list[Effect] = []
+        if self.role is Role.LEADER:
+            self._after_isr_change(effects, now_ms)
+            self._release_deletions(effects)
+        return effects
+
+    def on_min_insync_replicas(self, value: int, now_ms: int) -> Sequence[Effect]:
+        self.min_insync_replicas = value
+        return self.on_brokers(self._brokers, now_ms)
+
+    def on_offline(self, code: ErrorCode = ErrorCode.KAFKA_STORAGE_ERROR) -> Sequence[Effect]:
+        """Go offline for good and fail all waiters: the log failed or the replica was removed."""
+        effects: list[Effect] = []
+        self._fail_all(effects, code)
+        self.role = Role.OFFLINE
+        self.followers.clear()
+        self._set_isr(CommittedIsr(self.isr_state.members))
+        return effects
+
+    # ---- the log
+
+    def on_local_end(self, log_end_offset: int, counted_end: int, now_ms: int) -> Sequence[Effect]:
+        """Record that the leader has written or synced more, and try to commit it."""
+        if self.role is not Role.LEADER:
+            return ()
+        effects: list[Effect] = []
+        if log_end_offset != self.log_end_offset:
+            self.log_end_offset = log_end_offset
+            for follower in self.followers.values():
+                follower.leader_appended(log_end_offset, now_ms)
+            if released := self._write_waiters.release(log_end_offset):
+                effects.append(WaitersReleased(released))
+        was_ahead = self.counted_end > self.high_watermark
+        self.counted_end = counted_end
+        if was_ahead and len(self.followers) < len(self.maximal_isr):
+            return effects  # all followers are in sync, and the high watermark waits for one
+        self._maybe_advance(effects, now_ms)
+        return effects
+
+    def on_begun_at(self, offset: int, now_ms: int) -> Sequence[Effect]:
+        """The leader's empty log begins at `offset`. No record lies below, so no replica lacks one.
+
+        All followers must subscribe again.
+        """
+        self.log_end_offset = self.counted_end = offset
+        self.high_watermark = self.epoch_start_offset = offset
+        for follower in self.followers.values():
+            follower.leader_appended(offset, now_ms)
+            follower.forget_position()
+        return (HighWatermarkMoved(offset),)
+
+    def on_unwritten_dropped(self) -> Sequence[Effect]:
+        """Fail the waiters of the batches above `log_end_offset`, which the disk refused.
+
+        Followers may have received some of them from an earlier leader, so all must subscribe
+        again.
+        """
+        end = self.log_end_offset
+        self.epoch_start_offset = min(self.epoch_start_offset, end)
+        for follower in self.followers.values():
+            follower.forget_position()
+        waiters = (*self._waiters.take_above(end), *self._write_waiters.take_above(end))
+        return [WaitersFailed(waiters, ErrorCode.KAFKA_STORAGE_ERROR)] if waiters else ()
+
+    def on_placeholder_sent(self, base_offset: int, end_offset: int) -> Sequence[Effect]:
+        """Fail the waiters from a damaged range on: a follower acknowledges it without its data."""
+        if end_offset <= self.high_watermark:
+            return ()
+        waiters = self._waiters.take_above(base_offset)
+        return [WaitersFailed(waiters, ErrorCode.KAFKA_STORAGE_ERROR)] if waiters else ()
+
+    def on_leader_state(self, high_watermark: int, log_end_offset: int) -> Sequence[Effect]:
+        """Raise a follower's high watermark to the leader's, but not past its own log end."""
+        self.log_end_offset = self.counted_end = log_end_offset
+        reachable = min(high_watermark, log_end_offset)
+        if self.role is not Role.FOLLOWER or reachable <= self.high_watermark:
+            return ()
+        self.high_watermark = reachable
+        return (HighWatermarkMoved(reachable),)
+
+    def on_truncated(self, log_end_offset: int, log_start_offset: int) -> None:
+        """Lower a follower's offsets, including its high watermark, to fit its truncated log."""
+        check(self.role is not Role.LEADER, "a leader truncates nothing", log_end=log_end_offset)
+        self.log_end_offset = self.counted_end = log_end_offset
+        self.high_watermark = min(self.high_watermark, log_end_offset)
+        self.low_watermark.saved = min(self.low_watermark.saved, log_start_offset)
+
+    def on_log_start_saved(self, log_start_offset: int) -> Sequence[Effect]:
+        """Record this broker's saved log start offset, which may complete DeleteRecords."""
+        self.low_watermark.saved = log_start_offset
+        effects: list[Effect] = []
+        self._release_deletions(effects)
+        return effects
+
+    # ---- followers
+
+    def on_subscribe_request(self, replica: int, broker_epoch: int, request: int) -> bool:
+        """Record a request to subscribe. False if the follower has sent a newer one.
+
+        Requests are ordered by (broker epoch, request number). `replica` must be in `followers`.
+        """
+        follower = self.followers[replica]
+        asked = (broker_epoch, request)
+        if asked <= follower.asked:
+            return False
+        follower.asked = asked
+        return True
+
+    def on_subscribed(
+        self, replica: int, broker_epoch: int, log_end_offset: int | None, now_ms: int
+    ) -> Sequence[Effect]:
+        """Set a new subscriber's log end offset, even if lower than before (SAFETY rule 10).
+
+        With None, the offset stays unknown until `on_progress`.
+        """
+        follower = self.followers.get(replica)
+        if follower is None:
+            return ()
+        broker = self._brokers.get(replica)
+        if broker is not None and broker.broker_epoch > broker_epoch:
+            return ()  # a late request from before the follower's restart
+        follower.subscribe(broker_epoch, self.log_end_offset, now_ms)
+        if log_end_offset is None:
+            return ()
+        return self.on_progress(replica, log_end_offset, now_ms)
+
+    def on_unsubscribed(self, replica: int) -> None:
+        """Forget the follower's offsets. Its lag time keeps running."""
+        follower = self.followers.get(replica)
+        if follower is not None:
+            follower.forget_position()
+
+    def on_progress(self, replica: int, log_end_offset: int, now_ms: int) -> Sequence[Effect]:
+        """Record a follower's acknowledged offset, then recheck the ISR and the high watermark."""
+        follower = self.followers.get(replica)
+        if follower is None or follower.broker_epoch is None:
+            return ()  # a late acknowledgement: the follower is not subscribed
+        follower.advance(log_end_offset, self.log_end_offset, now_ms)
+        effects: list[Effect] = []
+        if replica not in self.maximal_isr and isinstance(self.isr_state, CommittedIsr):
+            self._maybe_change_isr(effects, now_ms)
+        self._maybe_advance(effects, now_ms)
+        return effects
+
+    def on_follower_log_start(self, replica: int, log_start_offset: int) -> Sequence[Effect]:
+        """Record the log start offset that a subscribed follower has saved."""
+        follower = self.followers.get(replica)
+        effects: list[Effect] = []
+        if follower is not None and follower.broker_epoch is not None:
+            follower.log_start_offset = log_start_offset
+            self._release_deletions(effects)
+        return effects
+
+    def on_full_follower(self, replica: int, log_start_offset: int) -> Sequence[Effect]:
+        """Record the saved log start offset of a follower whose disk is full."""
+        follower = self.followers[replica]
+        follower.log_start_offset = log_start_offset
+        follower.silent = False
+        effects: list[Effect] = []
+        self._release_deletions(effects)
+        return effects
+
+    def on_arrived(self, replica: int) -> None:
+        """Record that a follower moves from the catch-up stream to the in-sync stream."""
+        follower = self.followers.get(replica)
+        if follower is not None:
+            follower.arrived = True
+
+    def on_cannot_append(self, replica: int, now_ms: int) -> Sequence[Effect]:
+        """Propose at once to remove a follower that cannot append from the ISR (SAFETY rule 9)."""
+        follower = self.followers.get(replica)
+        if follower is None:
+            return ()
+        follower.forget_position()
+        follower.cannot_append = True
+        effects: list[Effect] = []
+        self._maybe_change_isr(effects, now_ms)
+        return effects
+
+    def on_disk_delay(self, replica: int, delay: DiskDelay) -> None:
+        """Record the disk delay of the leader or a follower, for the next ISR check."""
+        if replica == self.node_id:
+            self._own_disk = delay
+        elif (follower := self.followers.get(replica)) is not None:
+            follower.disk = delay
+
+    def on_silent(self, replicas: frozenset[int]) -> None:
+        """Mark followers without a working stream, so that `on_tick` removes them from the ISR."""
+        for replica, follower in self.followers.items():
+            if replica in replicas and follower.broker_epoch is None:  # else it is subscribed
+                follower.silent = True
+
+    def on_unreachable(self, replicas: frozenset[int]) -> None:
+        """Replace the set of brokers from which this broker cannot replicate."""
+        self._unreachable = replicas
+
+    def on_tick(self, now_ms: int) -> Sequence[Effect]:
+        """Propose an ISR change if one is due, and try to advance the high watermark."""
+        effects: list[Effect] = []
+        if self.role is Role.LEADER:
+            self._maybe_change_isr(effects, now_ms)
+            self._maybe_advance(effects, now_ms)
+        return effects
+
+    # ---- the controller's responses
+
+    def on_accepted(self, change: IsrChange, view: PartitionView, now_ms: int) -> Sequence[Effect]:
+        """Settle a change that the controller accepted. Call `on_metadata` with `view` first."""
+        effects: list[Effect] = []
+        if self.pending_change is change and view.partition_epoch == self.partition_epoch:
+            # The change was a no-op, so the partition epoch is the same.
+            self._set_isr(CommittedIsr(view.isr))
+            self._after_isr_change(effects, now_ms)
+        return effects
+
+    def on_refused(self, change: IsrChange, now_ms: int) -> Sequence[Effect]:
+        """Drop a change that the controller refused, and pause before the next proposal."""
+        if self.pending_change is not change:
+            return ()
+        self._set_isr(CommittedIsr(self.isr_state.members))
+        self._quiet_until_ms = now_ms + REFUSAL_PAUSE_MS
+        effects: list[Effect] = []
+        self._maybe_advance(effects, now_ms)
+        return effects
+
+    # ---- waiters
+
+    def wait(self, next_offset: int, leader_epoch: int) -> int | None:
+        """Add a waiter for high_watermark >= `next_offset`. Return its id, or None if reached.
+
+        Raises NOT_LEADER_OR_FOLLOWER if `leader_epoch` is over, even if this broker leads again
+        (SAFETY rule 8). Raises NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR is too small to commit.
+        """
+        self._check_epoch(leader_epoch)
+        if self.high_watermark >= next_offset:
+            return None
+        if not self.enough_replicas:
+            raise ProtocolError(ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
+        return self._waiters.add(next_offset)
+
+    def wait_written(self, next_offset: int, leader_epoch: int) -> int | None:
+        """Like `wait`, but only for the leader's own write (acks=1), whatever the ISR's size."""
+        self._check_epoch(leader_epoch)
+        return None if self.log_end_offset >= next_offset else self._write_waiters.add(next_offset)
+
+    def wait_deleted(self, before_offset: int, leader_epoch: int) -> int | None:
+        """Like `wait`, but for low watermark >= `before_offset`, whatever the ISR's size."""
+        self._check_epoch(leader_epoch)
+        if self.low_watermark_offset >= before_offset:
+            return None
+        return self.low_watermark.add(before_offset)
+
+    def forget(self, waiter: int) -> None:
+        self._waiters.forget(waiter)
+        self._write_waiters.forget(waiter)
+        self.low_watermark.forget(waiter)
+
+    # ---- internals
+
+    def _check_epoch(self, leader_epoch: int) -> None:
+        if self.role is not Role.LEADER or leader_epoch != self.leader_epoch:
+            raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "leadership changed meanwhile")
+
+    def _set_isr(self, state: IsrState) -> None:
+        self.isr_state = state
+        self.maximal_isr = state.maximal
+
+    def _sync_followers(self, now_ms: int) -> None:
+        wanted = {*self.replicas, *self.isr_state.members} - {self.node_id}
+        for replica in [*self.followers]:
+            if replica not in wanted:
+                del self.followers[replica]
+        for replica in wanted - self.followers.keys():
+            # A new leader grants its ISR the whole lag time to subscribe.
+            in_sync = replica in self.isr_state.members
+            self.followers[replica] = FollowerProgress(
+                last_caught_up_ms=now_ms if in_sync else None
+            )
+
+    def _after_isr_change(self, effects: list[Effect], now_ms: int) -> None:
+        if not self.enough_replicas:
+            self._fail_waiters(effects, ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
+        # Advance first. A follower just removed for lag is still at the old high watermark, and
+        # would rejoin at once.
+        self._maybe_advance(effects, now_ms)
+        self._maybe_change_isr(effects, now_ms)
+        self._maybe_advance(effects, now_ms)
+
+    def _fail_waiters(self, effects: list[Effect], code: ErrorCode) -> None:
+        if waiters := self._waiters.take_all():
+            effects.append(WaitersFailed(waiters, code))
+
+    def _fail_all(self, effects: list[Effect], code: ErrorCode) -> None:
+        self._fail_waiters(effects, code)
+        if waiters := (*self._write_waiters.take_all(), *self.low_watermark.take_all()):
+            effects.append(WaitersFailed(waiters, code))
+
+    def _release_deletions(self, effects: list[Effect]) -> None:
+        if released := self.low_watermark.release(self.followers, self._brokers):
+            effects.append(WaitersReleased(released))
+
+    def _maybe_advance(self, effects: list[Effect], now_ms: int) -> None:
+        """Advance the high watermark to the lowest log end offset in the maximal ISR."""
+        lowest = self.counted_end
+        if lowest <= self.high_watermark:
+            return
+        for replica in self.maximal_isr:
+            if replica == self.node_id:
+                continue
+            follower = self.followers.get(replica)
+            end = None if follower is None else follower.log_end_offset
+            if end is None or end <= self.high_watermark:
+                return
+            lowest = min(lowest, end)
+        if self.role is not Role.LEADER or not self.enough_replicas:
+            return
+        if len(self.followers) >= len(self.maximal_isr):
+            lowest = min(lowest, self._end_of_joining(now_ms))
+            if lowest <= self.high_watermark:
+                return
+        self.high_watermark = lowest
+        effects.append(HighWatermarkMoved(lowest))
+        if released := self._waiters.release(lowest):
+            effects.append(WaitersReleased(released))
+
+    def _end_of_joining(self, now_ms: int) -> int:
+        """The lowest log end offset of the leader and the followers about to join the ISR.
+
+        The high watermark waits for them, or they would never reach it under steady load.
+        """
+        lowest = self.counted_end
+        for replica, follower in self.followers.items():
+            if replica in self.maximal_isr or follower.log_end_offset is None:
+                continue
+            delay_ms = follower.disk.recent_ms
+            if delay_ms and is_too_slow(self._facts(), self.followers, replica, delay_ms):
+                continue
+            if follower.in_time(now_ms, self.replica_lag_ms_max) and follower.eligible(
+                self._brokers.get(replica)
+            ):
+                lowest = min(lowest, follower.log_end_offset)
+        return lowest
+
+    def _maybe_change_isr(self, effects: list[Effect], now_ms: int) -> None:
+        if self.is_suspended or not isinstance(self.isr_state, CommittedIsr):
+            return
+        if self._quiet_until_ms is not None and now_ms < self._quiet_until_ms:
+            return
+        self._quiet_until_ms = None
+        is_slow, members = self._slow_since_ms or self.has_slow_disk, self.isr_state.members
+        if not is_slow and all(
+            replica in members and follower.in_time(now_ms, self.replica_lag_ms_max)
+            for replica, follower in self.followers.items()
+        ):
+            return  # the usual case: all followers are in sync
+        facts = self._facts()
+        if is_slow:
+            facts = replace(facts, slow=self._find_slow(facts, now_ms))
+        pending = decide_isr_change(facts, self.followers, self._brokers, now_ms)
+        if pending is not None:
+            self._set_isr(pending)
+            effects.append(ProposeIsr(pending.change))
+
+    def _find_slow(self, facts: IsrFacts, now_ms: int) -> int | None:
+        """Return a member whose disk has been far slower at each check for LEAVE_AFTER_MS."""
+        before, since_ms = self._slow_since_ms or {}, {}
+        for member in facts.members:
+            disk = self._own_disk if member == self.node_id else self.followers[member].disk
+            if is_too_slow(facts, self.followers, member, disk.now_ms):
+                since_ms[member] = before.get(member, now_ms)
+        self._slow_since_ms = since_ms or None
+        return next((one for one, ms in since_ms.items() if now_ms - ms >= LEAVE_AFTER_MS), None)
+
+    def _facts(self) -> IsrFacts:
+        return IsrFacts(
+            self.node_id,
+            self.leader_epoch,
+            self.partition_epoch,
+            self.replicas,
+            self.isr_state.members,
+            self.high_watermark,
+            self.epoch_start_offset,
+            self.replica_lag_ms_max,
+            min(self.min_insync_replicas, len(self.replicas) - self._adding),
+            self._unreachable,
+            self._own_disk,
+        )

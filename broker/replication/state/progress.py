@@ -1,0 +1,102 @@
+"""The state machine's view of a partition, the brokers and each follower's progress."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from broker.replication.state.disk_delay import NO_DELAY, DiskDelay
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionView:
+    """The committed metadata of a partition."""
+
+    leader_id: int | None
+    leader_epoch: int
+    partition_epoch: int
+    replicas: tuple[int, ...]
+    isr: tuple[int, ...]
+    adding_replicas: tuple[int, ...] = ()
+    """The replicas that a reassignment is adding."""
+    full_replicas: tuple[int, ...] = ()
+    """The replicas whose disk is full."""
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerView:
+    """A broker's registration. `eligible` means neither fenced nor shutting down."""
+
+    broker_epoch: int
+    eligible: bool
+
+
+@dataclass(slots=True)
+class FollowerProgress:
+    """The leader's record of one follower, valid for one leader epoch."""
+
+    log_end_offset: int | None = None
+    """The follower's log matches the leader's below this offset. None until the current
+    subscription has confirmed an offset."""
+    broker_epoch: int | None = None
+    """The broker epoch with which the follower subscribed. None while unsubscribed."""
+    last_caught_up_ms: int | None = None
+    mark: tuple[int, int] | None = None
+    """A past (leader's log end offset, time). A follower that reaches the offset counts as caught
+    up at that time, since under load it never reaches the current end. None while the follower is
+    fully caught up or unsubscribed."""
+    cannot_append: bool = False
+    silent: bool = False
+    """True from when the follower stops responding until it subscribes again."""
+    log_start_offset: int | None = None
+    """The log start offset that the follower has saved. None until reported."""
+    arrived: bool = False
+    """The follower has left the catch-up stream, so a small lag does not send it back."""
+    asked: tuple[int, int] = (-1, -1)
+    """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
+    disk: DiskDelay = NO_DELAY
+    """The follower's last reported disk delay."""
+
+    def subscribe(self, broker_epoch: int, leader_end: int, now_ms: int) -> None:
+        """Start a subscription, discarding the previous log end offset."""
+        self.broker_epoch = broker_epoch
+        self.cannot_append = self.silent = False
+        self.log_end_offset = None
+        self.mark = (leader_end, now_ms)
+
+    def forget_position(self) -> None:
+        """Forget the follower's offsets when it disconnects or restarts. Its lag time runs on."""
+        self.log_end_offset = None
+        self.log_start_offset = None
+        self.broker_epoch = None
+        self.mark = None
+        self.arrived = False
+
+    def advance(self, log_end_offset: int, leader_end: int, now_ms: int) -> None:
+        """Record the follower's log end offset, and update when it was last caught up."""
+        self.log_end_offset = log_end_offset
+        if log_end_offset >= leader_end:
+            self.mark = None
+            self.last_caught_up_ms = now_ms
+        elif self.mark is None or log_end_offset >= self.mark[0]:
+            if self.mark is not None:
+                self.last_caught_up_ms = self.mark[1]
+            self.mark = (leader_end, now_ms)
+
+    def leader_appended(self, leader_end: int, now_ms: int) -> None:
+        """Start the lag time of a follower that was caught up until this append."""
+        if self.mark is None and self.log_end_offset is not None:
+            self.last_caught_up_ms = now_ms
+            self.mark = (leader_end, now_ms)
+
+    def in_time(self, now_ms: int, replica_lag_ms_max: int) -> bool:
+        """Whether the follower responds, can append, and lags by `replica_lag_ms_max` at most."""
+        if self.cannot_append or self.silent:
+            return False
+        if self.log_end_offset is not None and self.mark is None:
+            return True
+        caught_up_ms = self.last_caught_up_ms
+        return caught_up_ms is not None and now_ms - caught_up_ms <= replica_lag_ms_max
+
+    def eligible(self, broker: BrokerView | None) -> bool:
+        """Whether the broker is active, in the broker epoch that subscribed (KIP-841, KIP-903)."""
+        return broker is not None and broker.eligible and broker.broker_epoch == self.broker_epoch

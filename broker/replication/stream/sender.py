@@ -1,0 +1,71 @@
+"""Writes the messages of a leader's or follower's session to its stream, and times its ticks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import NoReturn, TypeAlias
+
+from broker.replication.stream.frames import Buffer
+from broker.replication.stream.transport import ReplicaStream
+
+NextMessage: TypeAlias = Callable[[], Sequence[Buffer] | None]
+
+_EARLY_MS = 2
+"""A timer of uvloop may fire this early."""
+
+
+class Sender:
+    """Writes a session's messages to its stream, in order.
+
+    Writes are direct calls, since waking a task costs more than a small write. The `run` task takes
+    over only when the stream would block. No new message is built meanwhile.
+    """
+
+    __slots__ = ("_is_due", "_loop", "_next_message", "_stream", "_unsent")
+
+    def __init__(self, stream: ReplicaStream) -> None:
+        self._next_message: NextMessage = lambda: None
+        self._stream = stream
+        self._loop = asyncio.get_running_loop()
+        self._is_due = False
+        self._unsent: asyncio.Future[Sequence[Buffer]] | None = None
+        """Hands a blocked message to `run`. Direct writes happen only while it is pending."""
+
+    def wake(self) -> None:
+        """Send at the end of this event loop turn, so that more data can join."""
+        if not self._is_due:
+            self._is_due = True
+            self._loop.call_soon(self._flush_if_due)
+
+    def _flush_if_due(self) -> None:
+        if self._is_due:
+            self.flush()
+
+    def flush(self) -> None:
+        """Send now. Errors are raised by `run`."""
+        unsent = self._unsent
+        if unsent is None or unsent.done():
+            return
+        self._is_due = False
+        try:
+            while (parts := self._next_message()) is not None:
+                if not self._stream.try_write(parts):
+                    unsent.set_result(parts)
+                    return
+        except Exception as error:
+            unsent.set_exception(error)
+
+    async def run(self, next_message: NextMessage) -> NoReturn:
+        """Enable sending until cancelled. Raises StreamClosed or the errors of `next_message`."""
+        self._next_message = next_message
+        while True:
+            self._unsent = self._loop.create_future()
+            self.flush()
+            await self._stream.write(*await self._unsent)
+
+
+async def next_tick(period_ms: int) -> None:
+    """Sleep until a multiple of the period, so that the ticks of all streams share one wake-up."""
+    now_ms = asyncio.get_running_loop().time() * 1000
+    await asyncio.sleep((period_ms - (now_ms + _EARLY_MS) % period_ms + _EARLY_MS) / 1000)

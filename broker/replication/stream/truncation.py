@@ -1,0 +1,100 @@
+"""Finds where a follower's log diverges from the leader's (KIP-101, KIP-279). No I/O.
+
+Two logs that both end epoch E at offset N agree below N, because only one leader writes in an epoch
+(SAFETY rule 1). Logs are therefore compared by their ascending (leader epoch, start offset)
+entries, never by high watermark.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from broker.replication.stream.frames import Subscribe
+
+EpochEntry: TypeAlias = tuple[int, int]
+"""(leader epoch, start offset)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Matched:
+    """The follower's log is a prefix of the leader's."""
+
+
+@dataclass(frozen=True, slots=True)
+class Diverging:
+    """Where the logs diverge: the leader's largest epoch at or below the follower's last epoch, and
+    its exclusive end offset."""
+
+    leader_epoch: int
+    end_offset: int
+
+
+@dataclass(frozen=True, slots=True)
+class ResetTo:
+    """The follower must empty its log and restart at the leader's log start offset."""
+
+    log_start_offset: int
+
+
+Verdict: TypeAlias = Matched | Diverging | ResetTo
+
+
+def end_offset_for(
+    entries: Sequence[EpochEntry], leader_epoch: int, log_end_offset: int
+) -> EpochEntry | None:
+    """Return (largest epoch <= `leader_epoch`, its exclusive end offset), or None if none is."""
+    end = log_end_offset
+    for epoch, start in reversed(entries):
+        if epoch <= leader_epoch:
+            return epoch, end
+        end = min(end, start)
+    return None
+
+
+def last_record_epoch(entries: Sequence[EpochEntry], log_start: int, log_end: int) -> int | None:
+    """The leader epoch of the last record, or None for an empty log."""
+    if log_start >= log_end:
+        return None
+    for epoch, start in reversed(entries):
+        if start < log_end:
+            return epoch
+    return None
+
+
+def decide_verdict(
+    ask: Subscribe, entries: Sequence[EpochEntry], log_start_offset: int, log_end_offset: int
+) -> Verdict:
+    """Decide on the leader whether a subscribing follower continues, truncates or starts empty."""
+    if ask.last_epoch is None:
+        if log_start_offset <= ask.log_end_offset <= log_end_offset:
+            return Matched()
+        return ResetTo(log_start_offset)
+    if ask.log_end_offset < log_start_offset:
+        return ResetTo(log_start_offset)
+    found = end_offset_for(entries, ask.last_epoch, log_end_offset)
+    if found is None:
+        return ResetTo(log_start_offset)
+    leader_epoch, end_offset = found
+    if leader_epoch == ask.last_epoch and ask.log_end_offset <= end_offset:
+        return Matched()
+    return Diverging(leader_epoch, end_offset)
+
+
+def decide_truncation(
+    diverging: Diverging, entries: Sequence[EpochEntry], log_start_offset: int, log_end_offset: int
+) -> int:
+    """Return the offset to which the follower truncates before it subscribes again.
+
+    Each round drops at least one record or empties the log, so the rounds end. If the result is
+    below `log_start_offset`, the log restarts empty there.
+    """
+    own = end_offset_for(entries, diverging.leader_epoch, log_end_offset)
+    if own is None:
+        # All records are of later epochs than any that the leader shares.
+        return min(diverging.end_offset, log_start_offset)
+    own_epoch, own_end = own
+    if own_epoch == diverging.leader_epoch:
+        return min(own_end, diverging.end_offset)
+    return own_end

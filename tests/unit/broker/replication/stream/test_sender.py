@@ -1,0 +1,97 @@
+"""The messages of a session reach its stream in order, whether the stream has to wait or not."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+
+import pytest
+
+from broker.common.internal.stream import StreamClosed
+from broker.replication.stream.sender import Sender
+from broker.replication.stream.transport import ReplicaStream
+from tests.support.in_loop import in_loop, turns
+
+
+class Stream(ReplicaStream):
+    def __init__(self) -> None:
+        self.sent = []
+        self.accepts = asyncio.Event()
+        self.accepts.set()
+
+    async def read(self) -> bytes:
+        raise NotImplementedError
+
+    async def write(self, *parts: bytes) -> None:
+        await self.accepts.wait()
+        self.sent += parts
+
+    def try_write(self, parts) -> bool:
+        if self.accepts.is_set():
+            self.sent += parts
+        return self.accepts.is_set()
+
+
+async def running():
+    stream, waiting = Stream(), deque()
+    sender = Sender(stream)
+
+    def next_message():
+        message = waiting.popleft() if waiting else None
+        if isinstance(message, Exception):
+            raise message
+        return message and [message]
+
+    task = asyncio.create_task(sender.run(next_message))
+    await turns()
+    return sender, stream, waiting, task
+
+
+@in_loop
+async def test_a_wake_sends_after_the_turn_and_a_flush_at_once() -> None:
+    sender, stream, waiting, _task = await running()
+    waiting.append(b"a")
+    sender.wake()
+    assert stream.sent == []
+    await turns()
+    waiting.append(b"b")
+    sender.flush()
+    assert stream.sent == [b"a", b"b"]
+
+
+@in_loop
+async def test_no_message_is_made_while_another_waits_and_none_is_forgotten() -> None:
+    sender, stream, waiting, _task = await running()
+    stream.accepts.clear()
+    waiting += [b"a", b"b"]
+    sender.flush()
+    sender.wake()
+    await turns()
+    stream.accepts.set()
+    sender.flush()
+    assert (stream.sent, [*waiting]) == ([], [b"b"])
+    await turns()
+    waiting.append(b"c")
+    sender.wake()
+    await turns()
+    assert stream.sent == [b"a", b"b", b"c"]
+
+
+@in_loop
+async def test_an_error_of_the_session_ends_the_task_and_spares_the_caller() -> None:
+    sender, stream, waiting, task = await running()
+    waiting += [StreamClosed("replaced"), b"late"]
+    sender.flush()
+    with pytest.raises(StreamClosed, match="replaced"):
+        await task
+    sender.flush()
+    assert stream.sent == []
+
+
+@in_loop
+async def test_a_cancelled_sender_sends_nothing() -> None:
+    sender, stream, waiting, task = await running()
+    task.cancel()
+    waiting.append(b"late")
+    sender.flush()
+    assert stream.sent == []
