@@ -26,7 +26,7 @@ from typing import Any, Final
 from controller.generated import metadata_pb2 as pb
 from ottla.core.config_spec import length_fault
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 ITEMS_MAX: Final = 10_000
 """Kafka's limit for the records of one request."""

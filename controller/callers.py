@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection
 from typing import Final, Protocol
 
 from controller.generated import metadata_pb2 as pb
-from ottla.certificates.names import identity
+from ottla.core.certificates.names import identity
 from ottla.core.errors import ErrorCode, ProtocolError
 
 _NODE_NAME: Final = re.compile(r"node-\d+")

@@ -33,6 +33,7 @@ from typing import TypeVar, TypeVarTuple
 
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import DecodeError, ProtocolError
+from ottla.core.slicing import for_each
 from storage.compaction import swap
 from storage.config import NEVER
 from storage.directories import Directories
@@ -43,7 +44,6 @@ from storage.open_logs import OpenLogs, RetiredFolders
 from storage.reclaiming import Rewrite, plan_rewrite, replace_segments, write_copy
 from storage.removed_files import Rescue, find_removed, is_removed
 from storage.replay_limit import WORK_MAX, choose_due
-from storage.time_slicing import for_each
 from storage.vfs import Vfs
 from storage.work_counts import WorkCounts
 

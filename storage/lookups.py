@@ -15,8 +15,8 @@ from functools import partial
 from typing import Any, Final, TypeAlias, TypeVar, cast
 
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import Work, current_work
 from storage.pace import AT_ONCE, SLICED, Brief, Pace, TooLong, readers, wait
-from storage.time_slicing import Work, current_work
 from storage.vfs import NotCached, from_cache
 
 T = TypeVar("T")

@@ -15,6 +15,7 @@ from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar, cast
 from weakref import WeakValueDictionary
 
+from ottla.core.slicing import FREE_STEPS, Work, current_work, pause
 from ottla.record.compression import (
     DECOMPRESSED_BYTES_MAX,
     Buffer,
@@ -24,7 +25,6 @@ from ottla.record.compression import (
     decompress_to_view,
 )
 from storage.memory import MIB, Use, budget
-from storage.time_slicing import FREE_STEPS, Work, current_work, pause
 from storage.vfs import NotCached, from_cache
 
 T = TypeVar("T")

@@ -38,11 +38,11 @@ from ottla.core.authorization import AccessRules
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
 from ottla.core.scram import ScramMechanism
+from ottla.core.slicing import paced, paced_sorted
 from ottla.core.topic_configs import topic_defaults
 from storage.archive.manifests import read_location
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest
-from storage.time_slicing import paced, paced_sorted
 
 if TYPE_CHECKING:
     from broker.control.client import ControllerClient
@@ -57,7 +57,7 @@ _LIMITS_OF_ADDRESSES: Final = "max.connections.per.ip"
 
 
 def snapshot(state: ClusterState) -> bytes:
-    """Equal settings give equal bytes. It pauses inside `storage.time_slicing.Work`, and returns
+    """Equal settings give equal bytes. It pauses inside `ottla.core.slicing.Work`, and returns
     the settings of the moment of the call."""
     return encode(_records(state))
 

@@ -16,6 +16,7 @@ from weakref import WeakKeyDictionary
 
 from broker.archive.extent_copy import ExtentCopy, Pauses
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import Work, paced
 from ottla.record.batch import BatchHeader, iter_headers
 from storage.archive.manifests import read_location, read_page
 from storage.archive.packing import EXTENT_BYTES_MAX
@@ -24,7 +25,6 @@ from storage.damage import NotRepaired
 from storage.errors import DamagedBatch
 from storage.generated.archive_pb2 import Extent, Partition
 from storage.lookups import when_cached
-from storage.time_slicing import Work, paced
 
 if TYPE_CHECKING:
     from broker.replication.leader.cold_reads import SliceReader

@@ -37,13 +37,13 @@ from controller.state import ClusterState, TopicMetadata
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.problems import named
+from ottla.core.slicing import Work, paced
 from storage.archive import layout
 from storage.archive.manifests import read_message, write_message
 from storage.archive.packing import Packer, move_to_pages
 from storage.archive.store import ArchiveError, DamagedObject
 from storage.config import LogConfig
 from storage.generated.archive_pb2 import Head, Manifest, RestorePoint, TopicDefaults
-from storage.time_slicing import Work, paced
 
 logger = logging.getLogger(__name__)
 

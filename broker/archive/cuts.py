@@ -24,7 +24,7 @@ from controller.state import ClusterState, TopicMetadata
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.problems import named
-from storage.time_slicing import Work, paced
+from ottla.core.slicing import Work, paced
 
 TRANSACTION_TOPIC: Final = "__transaction_state"
 CALL_MS_MAX: Final = 1_500

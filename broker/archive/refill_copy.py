@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.archive.continuity import has_all_records
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import Work, paced
 from ottla.record.batch import iter_headers
 from ottla.record.build import empty_batch
 from storage.archive.lost_markers import lost_abort_markers
@@ -22,7 +23,6 @@ from storage.archive.store import DamagedObject, Store
 from storage.epochs import LeaderEpochCache
 from storage.generated.archive_pb2 import Extent, Partition
 from storage.indexes import RELATIVE_OFFSET_MAX
-from storage.time_slicing import Work, paced
 
 if TYPE_CHECKING:
     from broker.replication.replica import Replica

@@ -9,8 +9,8 @@ from broker.replication.manager import ReplicaManager
 from controller.state import TopicMetadata
 from ottla.core.backup import Expired
 from ottla.core.clock import node_timestamp_ms
+from ottla.core.slicing import paced
 from storage.retention import SegmentAge, decide_deletable
-from storage.time_slicing import paced
 
 
 def expired_of(

@@ -61,11 +61,11 @@ from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, random_uuid, topic_name_fault
 from ottla.core.problems import NAMES_MAX, Problem
+from ottla.core.slicing import Work, paced
 from ottla.core.topic_configs import topic_defaults
 from storage.archive.manifests import read_location
 from storage.archive.store import ArchiveError, MissingObject
 from storage.generated.archive_pb2 import Topic
-from storage.time_slicing import Work, paced
 
 logger = logging.getLogger(__name__)
 

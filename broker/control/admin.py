@@ -18,13 +18,13 @@ from controller.topic_commands import TopicNames
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, random_uuid
+from ottla.core.slicing import paced
 from ottla.core.topic_configs import (
     canonical_topic_configs,
     effective_topic_configs,
     topic_config_fault,
     topic_defaults,
 )
-from storage.time_slicing import paced
 
 OWN_METADATA_MS: Final = 2_000
 _NOT_FOUND: Final = (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)

@@ -14,7 +14,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.topic_commands import PARTITIONS_MAX
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 TIMEOUT_MS: Final = 15_000
 

@@ -20,7 +20,7 @@ from controller.upgrades import THIS_RELEASE
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 Item = TypeVar("Item")
 

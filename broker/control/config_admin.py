@@ -28,8 +28,8 @@ from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.config_spec import ConfigSpec
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.group_configs import GROUP_CONFIGS
+from ottla.core.slicing import paced, pause
 from ottla.core.topic_configs import TOPIC_CONFIGS
-from storage.time_slicing import paced, pause
 
 _OPERATIONS: Final = {
     ConfigOperation.APPEND: pb.CONFIG_OPERATION_APPEND,

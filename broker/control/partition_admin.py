@@ -16,7 +16,7 @@ from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import PartitionResult
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 OWN_METADATA_MS: Final = 2_000
 PartitionNames = Sequence[tuple[str, int]]

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from broker.control.requests import NewTopic
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import topic_name_fault
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 if TYPE_CHECKING:
     from broker.control.client import ControllerClient

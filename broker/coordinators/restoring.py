@@ -21,11 +21,11 @@ from broker.coordinators.transactions.machine import IDS_PER_TURN, TransactionMa
 from broker.coordinators.transactions.records import Record, RestoreMark, StoredTransaction
 from broker.coordinators.transactions.restored import settled
 from ottla.core.errors import DecodeError
+from ottla.core.slicing import Work, paced
 from ottla.record.batch import iter_headers, iter_records
 from storage.archive.manifests import extents_of, read_location, read_message
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest, Partition
-from storage.time_slicing import Work, paced
 
 if TYPE_CHECKING:
     from broker.coordinators.groups.group_coordinator import GroupCoordinator

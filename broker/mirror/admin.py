@@ -17,7 +17,7 @@ from controller.mirror_state import MirroredTopic, MirrorLink
 from controller.topic_commands import PARTITIONS_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, random_uuid
-from storage.time_slicing import Work, paced
+from ottla.core.slicing import Work, paced
 
 TIMEOUT_MS: Final = 15_000
 PART_TOPICS_MAX: Final = 200

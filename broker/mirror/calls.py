@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from ottla.core.backup import as_json
-from storage.time_slicing import Work, paced
+from ottla.core.slicing import Work, paced
 
 T = TypeVar("T")
 

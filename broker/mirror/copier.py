@@ -19,7 +19,7 @@ from broker.replication.leader.record_deletion import advance_start, needs_floor
 from broker.replication.throttle import UNLIMITED
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from ottla.core.errors import ProtocolError
-from storage.time_slicing import for_each
+from ottla.core.slicing import for_each
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

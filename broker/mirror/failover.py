@@ -23,8 +23,8 @@ from controller.state import TOPIC
 from ottla.client.leaders import TopicPartition
 from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
 from ottla.core.problems import named
+from ottla.core.slicing import paced
 from storage.config import LogConfig
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

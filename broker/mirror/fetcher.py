@@ -15,6 +15,7 @@ from broker.replication.throttle import UNLIMITED, Throttle
 from ottla.client.errors import ConnectionLostError, check_code, protocol_error, sentence
 from ottla.client.model import OffsetSpec
 from ottla.core.errors import ErrorCode
+from ottla.core.slicing import for_each
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
@@ -25,7 +26,6 @@ from ottla.protocol.messages.list_offsets_request import (
 )
 from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
 from ottla.record.batch import LENGTH_OVERHEAD
-from storage.time_slicing import for_each
 
 if TYPE_CHECKING:
     from ottla.client.cluster import Cluster

@@ -25,7 +25,7 @@ from controller.mirror_state import MirroredTopic, MirrorLink
 from ottla.client.errors import sentence
 from ottla.client.leaders import TopicPartition
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

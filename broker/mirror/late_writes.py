@@ -26,7 +26,7 @@ from ottla.core.errors import ProtocolError
 from ottla.core.mirror import Action, Selection
 from ottla.core.mirror_switch import LinkPromotion, PromotedTopic
 from ottla.core.problems import Problem, ProblemKind, named
-from storage.time_slicing import Work
+from ottla.core.slicing import Work
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

@@ -15,7 +15,7 @@ from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import Action, LinkStatus, Selection, TopicStatus
 from ottla.core.problems import Problem, named
-from storage.time_slicing import paced, run_coroutine
+from ottla.core.slicing import paced, run_coroutine
 
 if TYPE_CHECKING:
     from broker.mirror.calls import AdminCall

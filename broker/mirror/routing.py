@@ -12,7 +12,7 @@ from broker.mirror.cursor import COPY_ANEW
 from broker.mirror.fetcher import Fetcher, LinkLimits, Route, source_problem
 from broker.mirror.source import Source, SourceError, SourceTopics
 from ottla.core.errors import ErrorCode
-from storage.time_slicing import for_each
+from ottla.core.slicing import for_each
 
 if TYPE_CHECKING:
     from broker.mirror.partition_copy import PartitionCopy

@@ -27,7 +27,7 @@ from ottla.client.leaders import TopicPartition
 from ottla.client.log_ends import bounds_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import SourceClient
-from storage.time_slicing import run_coroutine
+from ottla.core.slicing import run_coroutine
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

@@ -21,7 +21,7 @@ from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.mirror_switch import PromotedTopic
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

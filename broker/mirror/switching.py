@@ -35,7 +35,7 @@ from ottla.core.mirror_switch import (
     SwitchRequest,
 )
 from ottla.core.problems import named
-from storage.time_slicing import Work, run_coroutine
+from ottla.core.slicing import Work, run_coroutine
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

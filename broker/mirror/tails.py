@@ -21,8 +21,8 @@ from ottla.core.backup import from_json
 from ottla.core.errors import ProtocolError
 from ottla.core.mirror_switch import OpenTransaction
 from ottla.core.problems import named
+from ottla.core.slicing import for_each
 from storage.producers import DERIVED_ID_MIN, MIRRORED_ID_MIN
-from storage.time_slicing import for_each
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

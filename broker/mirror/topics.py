@@ -23,6 +23,7 @@ from ottla.client.model import TopicDescription
 from ottla.core.acls import Operation
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
+from ottla.core.slicing import paced
 from ottla.core.topic_configs import (
     DELETION_PROTECTION,
     TOPIC_CONFIGS,
@@ -39,7 +40,6 @@ from ottla.protocol.messages.describe_configs_request import (
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
 from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 from ottla.protocol.messages.metadata_response import MetadataResponse
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

@@ -24,7 +24,7 @@ from ottla.client.leaders import TopicPartition
 from ottla.client.model import OffsetSpec, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import Action, Comparison, RecordComparison, RecordRange, Selection
-from storage.time_slicing import paced, run_coroutine
+from ottla.core.slicing import paced, run_coroutine
 
 if TYPE_CHECKING:
     from broker.mirror.calls import AdminCall

@@ -1,7 +1,7 @@
 """`ottla-server --launcher`: imports the server once, and forks the nodes of local clusters.
 
-ottla/local/launcher.py is the other side, and describes the messages. The launcher ends when that
-side has closed all its sockets.
+ottla/tools/local/launcher.py is the other side, and describes the messages. The launcher ends
+when that side has closed all its sockets.
 
 Forked nodes share everything that importing has created. A module of the server must therefore
 start no thread, open no file and draw no random value while it is imported.
@@ -23,7 +23,7 @@ from broker.common.settings.declared import declared
 from broker.server.settings import NodeSettings
 from ottla.core.checks import check
 from ottla.core.operating_system import set_process_name, thread_count
-from ottla.local.launcher import READY
+from ottla.tools.local.launcher import READY
 
 _MODULES: Final = (
     "uvloop",

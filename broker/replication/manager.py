@@ -49,10 +49,10 @@ from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.problems import Problem
+from ottla.core.slicing import for_each
 from storage.compaction.deletions import KEEP_ALL, Limits
 from storage.config import LogConfig
 from storage.names import DAMAGED_ENDING
-from storage.time_slicing import for_each
 
 if TYPE_CHECKING:
     from storage.log import Log

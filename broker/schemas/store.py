@@ -16,8 +16,8 @@ from controller.rules import level_fault
 from controller.state import TOPIC
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import Work, paced
 from ottla.core.topic_configs import BACKUP_ENABLE
-from storage.time_slicing import Work, paced
 
 if TYPE_CHECKING:
     from broker.control.client import ControllerClient

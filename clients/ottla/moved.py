@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from importlib import import_module
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
 from types import ModuleType
 from typing import Any, Final
 
@@ -42,14 +43,13 @@ MODULES: Final = {
     "core.buffers": "ottla.moved",
     "core.moved_clock": "ottla.core.clock",
     "core.settings": "storage.setting_fields",
-    "core.slicing": "storage.time_slicing",
     "core.tasks": "controller.tasks",
     "dead_letters.names": "ottla.dead_letters.headers",
     "dead_letters.originals": "ottla.dead_letters.retry",
-    "local.forked_node": "ottla.local.launcher",
-    "local.lock_holder": "ottla.local.processes",
-    "local.tally": "ottla.local.control",
-    "local.tether": "ottla.local.parent_pipe",
+    "local.forked_node": "ottla.tools.local.launcher",
+    "local.lock_holder": "ottla.tools.local.processes",
+    "local.tally": "ottla.tools.local.control",
+    "local.tether": "ottla.tools.local.parent_pipe",
     "reassignment.amounts": "ottla.core.units",
     "testing.clearing": "ottla.testing.node_commands",
     "testing.cluster_time": "ottla.testing.node_commands",
@@ -58,6 +58,13 @@ MODULES: Final = {
     "testing.status": "ottla.testing.node_commands",
 }
 """The successor of each old module. A successor outside `ottla` needs the server installed."""
+
+PACKAGES: Final = {
+    "certificates": "ottla.core.certificates",
+    "local": "ottla.tools.local",
+    "reassignment": "ottla.core.reassignment",
+}
+"""The packages that have moved with all their modules."""
 
 NAMES: Final = {
     "app.engine.lane": {"Lane": "PartitionQueue"},
@@ -80,19 +87,31 @@ NAMES: Final = {
 
 def old_module_spec(name: str) -> ModuleSpec | None:
     """None if no release had a module of this name."""
-    return ModuleSpec(name, _OldModuleLoader()) if name.removeprefix("ottla.") in MODULES else None
+    old = name.removeprefix("ottla.")
+    if _successor(old) is None:
+        return None
+    return ModuleSpec(name, _OldModuleLoader(), is_package=old in PACKAGES)
+
+
+def _successor(old: str) -> str | None:
+    package, dot, module = old.partition(".")
+    if old in MODULES or package not in PACKAGES:
+        return MODULES.get(old)
+    new = PACKAGES[package] + dot + module
+    return new if find_spec(new) else None
 
 
 class _OldModuleLoader(Loader):
     def exec_module(self, module: ModuleType) -> None:
         old = module.__name__.removeprefix("ottla.")
-        if not MODULES[old].startswith("ottla."):
+        new = str(_successor(old))
+        if not new.startswith("ottla."):
             _find_server(module.__name__)
-        successor = vars(import_module(MODULES[old]))
+        successor = vars(import_module(new))
         vars(module).update({name: successor[name] for name in successor if name[:2] != "__"})
         for name, place in NAMES.get(old, {}).items():
             holder, _, new_name = place.rpartition(":")
-            setattr(module, name, getattr(import_module(holder or MODULES[old]), new_name))
+            setattr(module, name, getattr(import_module(holder or new), new_name))
 
 
 def _find_server(name: str) -> None:

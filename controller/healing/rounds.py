@@ -24,8 +24,8 @@ from controller.healing_policy import Policy, is_paused
 from controller.state import ClusterState, MoveReason, PartitionMetadata
 from ottla.core.healing import HealingMove, HealingStatus, Obstacle
 from ottla.core.problems import named
+from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes, plan
 from ottla.core.units import time_text
-from ottla.reassignment.planner import Broker, Change, PartitionPlace, Wishes, plan
 
 COPIES_MAX: Final = 50
 COPY_BYTES_MAX: Final = 1 << 30

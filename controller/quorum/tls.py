@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import grpc
 
-from ottla.certificates.names import identity
+from ottla.core.certificates.names import identity
 
 _RENEWAL_PAUSE_SECONDS: Final = 0.25
 

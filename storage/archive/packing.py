@@ -12,13 +12,13 @@ from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
 from ottla.core.operating_system import prefer_huge_pages
+from ottla.core.slicing import paced
 from ottla.record.batch import BatchHeader, crc_matches, iter_headers
 from ottla.record.control import ControlRecordType
 from storage.archive.store import Store, StoreError
 from storage.generated.archive_pb2 import Extent, Location, OpenTransaction, Page, Partition
 from storage.markers import read_marker
 from storage.memory import Use, budget
-from storage.time_slicing import paced
 from storage.vfs import Buffer
 
 EXTENT_BYTES_MAX: Final = 4 * 1024 * 1024

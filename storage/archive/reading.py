@@ -16,6 +16,7 @@ from google.protobuf.message import DecodeError as MessageError
 
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
+from ottla.core.slicing import paced
 from ottla.record.batch import iter_headers
 from storage import search
 from storage.archive.reading_cache import DownloadCache, ReadCounts
@@ -23,7 +24,6 @@ from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import AbortedTransaction, Extent, Page
 from storage.search import Found
 from storage.slices import MemorySlice
-from storage.time_slicing import paced
 
 AHEAD_EXTENTS_MAX: Final = 6
 _PAGES_SHARE: Final = 16  # one part in so many of the cache is for pages

@@ -26,6 +26,7 @@ from typing import Protocol, TypeAlias
 
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import DecodeError, ProtocolError
+from ottla.core.slicing import for_each
 from storage import names
 from storage.compaction import swap
 from storage.compaction.deletions import ALONE, Limits
@@ -53,7 +54,6 @@ from storage.memory import budget
 from storage.reclaiming import replace_segments
 from storage.retention import Hold
 from storage.segment import Segment
-from storage.time_slicing import for_each
 from storage.transaction_index import AbortedTransaction
 from storage.vfs import Vfs
 from storage.work_counts import WorkCounts

@@ -27,7 +27,7 @@ from controller.quorum.bootstrap import format_voter
 from controller.quorum.metadata_log import Leadership, NotLeader, ProposalLost
 from controller.quorum.raft_log import RaftMetadataLog
 from ottla.core.addresses import Address
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from storage.vfs import OsVfs
 
 COMMAND = b"x" * 200

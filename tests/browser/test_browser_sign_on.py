@@ -12,8 +12,8 @@ import pytest
 
 from ottla.client import Admin
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.ports import free_ports
 from tests.support.http import web
 from tests.support.http.chromium import FLAGS, check_usable
 from tests.support.paths import ROOT

@@ -29,8 +29,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
-from ottla.local.plan import SettingValue
 from ottla.testing import Cluster
+from ottla.tools.local.plan import SettingValue
 from tests.chaos.availability import gaps
 from tests.chaos.checker import Final, Kind, Violation, check_group, check_topic
 from tests.chaos.churn import TopicChurn

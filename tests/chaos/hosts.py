@@ -20,8 +20,8 @@ from pathlib import Path
 from unittest.mock import patch
 
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.local.plan import ClusterPlan, NodePlan, SettingValue
 from ottla.testing import Cluster
+from ottla.tools.local.plan import ClusterPlan, NodePlan, SettingValue
 from tests.chaos.namespaces import CONTROL_GROUPS, Network, address
 from tests.support.machine.mounts import Tmpfs
 

@@ -22,9 +22,9 @@ from typing import Any, Final
 from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.local.health import brokers_seen
-from ottla.local.plan import to_toml
-from ottla.local.ports import free_ports
+from ottla.tools.local.health import brokers_seen
+from ottla.tools.local.plan import to_toml
+from ottla.tools.local.ports import free_ports
 from tests.chaos.churn import TOPIC_PREFIX
 from tests.chaos.kind import Harm, Kind, Steps
 from tests.chaos.scene import ASK_SECONDS_MAX, Scene

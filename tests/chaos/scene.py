@@ -11,8 +11,8 @@ from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
 from ottla.core.hashing import coordinator_partition
 from ottla.core.identifiers import uuid_text
-from ottla.local.health import brokers_seen
 from ottla.testing import Cluster
+from ottla.tools.local.health import brokers_seen
 from tests.chaos.history import Place
 from tests.chaos.hosts import HostedCluster
 from tests.chaos.namespaces import Network

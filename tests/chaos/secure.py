@@ -21,9 +21,9 @@ from typing import Final, Self
 
 import confluent_kafka.admin as confluent
 
-from ottla.local.plan import SettingValue
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.plan import SettingValue
+from ottla.tools.local.ports import free_ports
 from tests.chaos.hosts import AddressedCluster
 
 LOOPBACK: Final = "127.0.1."

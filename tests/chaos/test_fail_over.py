@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from ottla.client.admin import Admin
-from ottla.local.health import brokers_seen
 from ottla.testing import Cluster
+from ottla.tools.local.health import brokers_seen
 from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.cluster.topics import create_topic
 from tests.support.waiting import wait_until

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
 
 ENGINE = Path(__file__).with_name("engine.sh")

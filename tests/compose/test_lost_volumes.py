@@ -6,7 +6,7 @@ import os
 from collections.abc import Mapping
 from types import SimpleNamespace
 
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
 from tests.support.archive.running_clients import outlive_cluster
 from tests.support.cluster.operating import ottla

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
 from tests.compose.stranger_container import results
 from tests.support.cluster.ledger import SteadyProducer, account, read_all

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import confluent_kafka
 
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.ports import free_ports
 from tests.support.cluster.topics import create_topic
 from tests.support.machine.names import Names
 

@@ -77,7 +77,7 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     with (
         small.mounted(),
         failing.mounted(),
-        patch("ottla.local.processes.server_command", lambda: server),
+        patch("ottla.tools.local.processes.server_command", lambda: server),
         Cluster(
             brokers=3,
             directory=folder / "cluster",

@@ -1,4 +1,4 @@
-from ottla.local.ports import claim_ports
+from ottla.tools.local.ports import claim_ports
 from tests.upgrade.stored_data import sample_ports
 
 

@@ -9,8 +9,10 @@ from random import Random
 
 import pytest
 
-from ottla.apply import plan as steps
-from ottla.apply.model import (
+from ottla.client.configs import ResourceKind
+from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.tools.apply import plan as steps
+from ottla.tools.apply.model import (
     SECTIONS,
     BrokerDefaults,
     Declaration,
@@ -21,11 +23,9 @@ from ottla.apply.model import (
     Topic,
     User,
 )
-from ottla.apply.planner import Options, make_plan
-from ottla.apply.reader import parse_declaration
-from ottla.apply.writer import export_document, yaml_text
-from ottla.client.configs import ResourceKind
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.tools.apply.planner import Options, make_plan
+from ottla.tools.apply.reader import parse_declaration
+from ottla.tools.apply.writer import export_document, yaml_text
 
 DAY_MS = 86_400_000
 TOPICS = ("no", "010", "1.10", "null", "-", "delete")

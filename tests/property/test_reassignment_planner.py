@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from ottla.reassignment.planner import Broker, Change, PartitionPlace, Wishes, plan
+from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes, plan
 from tests.support.examples import examples
 
 Assignment = Sequence[frozenset[int]]

@@ -22,7 +22,7 @@ from ottla.schemas.formats import parse
 from ottla.schemas.protobuf_files import Files
 from ottla.schemas.state import Content
 from ottla.schemas.wire import frame
-from ottla.search import Decoder
+from ottla.tools.search import Decoder
 from tests.support.client.fake_registry import Registry
 from tests.support.client.fake_topic import record
 

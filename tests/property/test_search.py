@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from ottla.core.errors import ConfigError
 from ottla.record.compression import Compression
-from ottla.search import Filter, Scan, json_path, json_text, scan
+from ottla.tools.search import Filter, Scan, json_path, json_text, scan
 from tests.support.client.fake_topic import FakeLog, batch, decoder, record
 from tests.support.examples import examples
 

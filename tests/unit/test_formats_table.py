@@ -7,8 +7,8 @@ from pathlib import Path
 
 from broker.node.recovery import metadata_copy
 from controller.quorum import bootstrap, first_users, journal_format, snapshot
-from ottla.local.plan import PLAN_VERSION
 from ottla.record.batch import MAGIC
+from ottla.tools.local.plan import PLAN_VERSION
 from storage import checkpoints, marks, transaction_index
 
 TEXT = (Path(__file__).parents[2] / "docs/operate/upgrading.md").read_text("utf-8")

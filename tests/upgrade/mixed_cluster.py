@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from ottla.core.errors import OttlaError
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import SettingValue
 from ottla.testing import Cluster
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import SettingValue
 from tests.support.cluster.shell import first_port
 from tests.upgrade.releases import PRESENT
 

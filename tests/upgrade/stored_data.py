@@ -11,7 +11,7 @@ import subprocess
 import tarfile
 from pathlib import Path
 
-from ottla.local.plan import ClusterPlan
+from ottla.tools.local.plan import ClusterPlan
 from tests.upgrade.releases import PRESENT, RELEASES
 
 _YEARS_MS = 100 * 365 * 86_400_000

@@ -18,8 +18,8 @@ from broker.api.configs.resources import BROKER_TYPE, KINDS
 from ottla.core.accounts import USERS
 from ottla.core.acls import ResourceType
 from ottla.core.archive_names import ARCHIVE, CLOCK, MIRROR, SCRUB
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
-from storage.time_slicing import paced
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from functools import cache
 from typing import Any, Final, get_args, get_type_hints
 
 from broker.api.audit.entry import DENIED
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 _NAMES: Final = (
     "name",

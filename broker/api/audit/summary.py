@@ -23,8 +23,8 @@ from ottla.core.config_changes import ConfigOperation
 from ottla.core.deleted_topics import UNDELETE
 from ottla.core.group_configs import GROUP_CONFIGS
 from ottla.core.scram import ScramMechanism
+from ottla.core.slicing import pause
 from ottla.core.topic_configs import TOPIC_CONFIGS
-from storage.time_slicing import pause
 
 ITEMS_MAX: Final = 100
 """Longer lists are cut."""

@@ -21,7 +21,7 @@ from controller.state import TOPIC
 from ottla.core.config_changes import ConfigChange
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.configs.group_bounds import GroupBounds

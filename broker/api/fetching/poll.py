@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Protocol
 
+from ottla.core.slicing import paced
 from ottla.protocol.messages.fetch_response import FetchResponse
 from storage.pace import TooLong, detach, discard, drain
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.fetching.fetched_partitions import FetchedPartition, FetchSession

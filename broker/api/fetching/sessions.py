@@ -36,8 +36,8 @@ from broker.api.fetching.implicit_session import ImplicitSession
 from broker.api.fetching.wire import Request, partition_size
 from broker.common.fair_share import Budget, Holders, owner_of
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from storage.memory import Use, budget
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.security.session import Session

@@ -26,6 +26,7 @@ from controller.bounds import check_count
 from controller.rules import rules_of
 from ottla.core.acls import Acl, AclFilter, AclPermission, PatternType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_acls_request import AclCreation, CreateAclsRequest
 from ottla.protocol.messages.create_acls_response import AclCreationResult, CreateAclsResponse
@@ -41,7 +42,6 @@ from ottla.protocol.messages.describe_acls_response import (
     DescribeAclsResource,
     DescribeAclsResponse,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

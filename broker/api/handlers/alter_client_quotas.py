@@ -9,10 +9,10 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import ask, repeated
 from controller.bounds import check_count
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import alter_client_quotas_response as wire
 from ottla.protocol.messages.alter_client_quotas_request import AlterClientQuotasRequest, EntryData
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

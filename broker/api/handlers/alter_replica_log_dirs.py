@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.alter_replica_log_dirs_request import AlterReplicaLogDirsRequest
 from ottla.protocol.messages.alter_replica_log_dirs_response import (
@@ -20,7 +21,6 @@ from ottla.protocol.messages.alter_replica_log_dirs_response import (
     AlterReplicaLogDirsResponse,
     AlterReplicaLogDirTopicResult,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -14,6 +14,7 @@ from broker.control.commands import ask
 from controller.bounds import check_count
 from ottla.core.errors import ErrorCode
 from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.alter_user_scram_credentials_request import (
     AlterUserScramCredentialsRequest,
@@ -23,7 +24,6 @@ from ottla.protocol.messages.alter_user_scram_credentials_response import (
     AlterUserScramCredentialsResponse,
     AlterUserScramCredentialsResult,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

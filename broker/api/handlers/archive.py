@@ -31,10 +31,10 @@ from ottla.core.backup import (
 )
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.slicing import Work, paced
 from ottla.protocol.messages.incremental_alter_configs_response import (
     IncrementalAlterConfigsResponse,
 )
-from storage.time_slicing import Work, paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

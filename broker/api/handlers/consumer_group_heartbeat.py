@@ -17,6 +17,7 @@ from broker.coordinators.groups.modern.group import JOIN_EPOCH
 from broker.coordinators.runtime.partitions import by_topic
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.consumer_group_heartbeat_request import (
     ConsumerGroupHeartbeatRequest,
@@ -26,7 +27,6 @@ from ottla.protocol.messages.consumer_group_heartbeat_response import (
     ConsumerGroupHeartbeatResponse,
     TopicPartitions,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -25,6 +25,7 @@ from broker.control.requests import NewTopic, TopicResult
 from controller.bounds import check_count
 from ottla.core.deleted_topics import UNDELETE
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_request import CreatableTopic, CreateTopicsRequest
 from ottla.protocol.messages.create_topics_response import (
@@ -32,7 +33,6 @@ from ottla.protocol.messages.create_topics_response import (
     CreatableTopicResult,
     CreateTopicsResponse,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -57,6 +57,7 @@ from ottla.core.in_flight import ENTRIES_PER_REQUEST_MAX, InFlight, partition_na
 from ottla.core.load import LOAD_SETTING
 from ottla.core.problems import PROBLEMS_SETTING
 from ottla.core.registry_address import REGISTRY
+from ottla.core.slicing import paced, pause
 from ottla.core.topic_configs import TOPIC_CONFIGS
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
@@ -68,7 +69,6 @@ from ottla.protocol.messages.describe_configs_response import (
     DescribeConfigsResponse,
     DescribeConfigsResult,
 )
-from storage.time_slicing import paced, pause
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from ottla.core.errors import ErrorCode
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_log_dirs_request import DescribeLogDirsRequest
 from ottla.protocol.messages.describe_log_dirs_response import (
@@ -25,7 +26,6 @@ from ottla.protocol.messages.describe_log_dirs_response import (
     DescribeLogDirsResult,
     DescribeLogDirsTopic,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_producers_request import DescribeProducersRequest
 from ottla.protocol.messages.describe_producers_response import (
@@ -19,7 +20,6 @@ from ottla.protocol.messages.describe_producers_response import (
     ProducerState,
     TopicResponse,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -51,6 +51,7 @@ from broker.coordinators.runtime.responses import respond_when_done
 from broker.replication.leader.replica_selector import ReadableReplica, preferred_replica
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import current_work, paced, pause
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchRequest
 from ottla.protocol.messages.fetch_response import (
@@ -66,7 +67,6 @@ from storage.lookups import NotDownloaded, briefly, patiently
 from storage.memory import budget
 from storage.pace import TooLong, drain, start
 from storage.slices import MemorySlice
-from storage.time_slicing import current_work, paced, pause
 
 if TYPE_CHECKING:
     from broker.api.fetching.wire import Request

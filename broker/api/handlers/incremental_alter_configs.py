@@ -21,6 +21,7 @@ from ottla.core.archive_names import ARCHIVE, CLOCK, HEALING, MIRROR, SCRUB
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.incremental_alter_configs_request import (
     AlterConfigsResource,
@@ -30,7 +31,6 @@ from ottla.protocol.messages.incremental_alter_configs_response import (
     AlterConfigsResourceResponse,
     IncrementalAlterConfigsResponse,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

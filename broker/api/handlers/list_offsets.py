@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced, pause
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_offsets_request import ListOffsetsPartition, ListOffsetsRequest
 from ottla.protocol.messages.list_offsets_response import (
@@ -38,7 +39,6 @@ from ottla.protocol.messages.list_offsets_response import (
 )
 from storage.lookups import patiently
 from storage.pace import start
-from storage.time_slicing import paced, pause
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

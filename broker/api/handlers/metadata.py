@@ -38,6 +38,7 @@ from broker.control.topic_creation import NAMES_MAX
 from controller.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, topic_name_fault
+from ottla.core.slicing import paced, paced_sorted, pause
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import (
@@ -47,7 +48,6 @@ from ottla.protocol.messages.metadata_response import (
     MetadataResponseTopic,
 )
 from ottla.protocol.stepwise import Stepwise
-from storage.time_slicing import paced, paced_sorted, pause
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

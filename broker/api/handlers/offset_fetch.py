@@ -25,6 +25,7 @@ from broker.coordinators.groups.requests import FetchedOffset, FetchRequest
 from broker.coordinators.runtime.responses import outcomes_of, respond_when_done
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.offset_fetch_request import (
     OffsetFetchRequest,
@@ -39,7 +40,6 @@ from ottla.protocol.messages.offset_fetch_response import (
     OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

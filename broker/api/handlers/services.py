@@ -20,7 +20,7 @@ from broker.control.topic_creation import TopicCreation
 from broker.coordinators.transactions.transaction_coordinator import ProducerIds
 from ottla.core.load import BrokerLoad
 from ottla.core.problems import Problem
-from storage.time_slicing import SharedTurns
+from ottla.core.slicing import SharedTurns
 
 if TYPE_CHECKING:
     from broker.api.discovery.peer_check import PeerCheck

@@ -29,6 +29,7 @@ from broker.shares.delivery.sessions import Results
 from broker.shares.state.interfaces import ShareKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
 from ottla.protocol.messages.share_fetch_response import (
@@ -40,7 +41,6 @@ from ottla.protocol.messages.share_fetch_response import (
     ShareFetchResponse,
 )
 from storage.slices import MemorySlice
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

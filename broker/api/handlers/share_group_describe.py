@@ -17,6 +17,7 @@ from broker.shares.groups.records import StoredCurrent, StoredMember
 from broker.shares.groups.requests import DescribeShareGroup, ShareGroupDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.share_group_describe_request import ShareGroupDescribeRequest
 from ottla.protocol.messages.share_group_describe_response import (
@@ -26,7 +27,6 @@ from ottla.protocol.messages.share_group_describe_response import (
     ShareGroupDescribeResponse,
     TopicPartitions,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

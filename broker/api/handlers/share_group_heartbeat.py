@@ -13,6 +13,7 @@ from broker.coordinators.runtime.responses import respond_when_done
 from broker.shares.groups import share_groups  # noqa: F401  (for `load_later`)
 from broker.shares.groups.requests import ShareHeartbeat, ShareHeartbeatResult
 from ottla.core.errors import ErrorCode
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.share_group_heartbeat_request import ShareGroupHeartbeatRequest
 from ottla.protocol.messages.share_group_heartbeat_response import (
@@ -20,7 +21,6 @@ from ottla.protocol.messages.share_group_heartbeat_response import (
     ShareGroupHeartbeatResponse,
     TopicPartitions,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -17,7 +17,7 @@ from broker.shares.state.interfaces import ShareKey
 from controller.rules import RULES_FEATURE, rules_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import pause
+from ottla.core.slicing import pause
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

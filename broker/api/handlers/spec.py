@@ -9,7 +9,7 @@ The `records` fields of a request are borrowed from the network buffer until the
 The body of a coroutine starts later, so the function first copies what the coroutine needs.
 
 The handler of a large request runs in slices, and so do its coroutine and its `fail`. Their loops
-iterate over `paced(items)`, which lets others run as an await does (storage/time_slicing.py). The
+iterate over `paced(items)`, which lets others run as an await does (ottla.core.slicing). The
 connection serves its next request only when the function has returned.
 """
 

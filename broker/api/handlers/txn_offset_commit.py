@@ -22,6 +22,7 @@ from broker.coordinators.runtime.replicated_partition import translate
 from broker.coordinators.transactions.admission import ATTEMPTS_MAX, client_code
 from broker.coordinators.transactions.interfaces import TopicPartition
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.txn_offset_commit_request import TxnOffsetCommitRequest
 from ottla.protocol.messages.txn_offset_commit_response import (
@@ -29,7 +30,6 @@ from ottla.protocol.messages.txn_offset_commit_response import (
     TxnOffsetCommitResponsePartition,
     TxnOffsetCommitResponseTopic,
 )
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

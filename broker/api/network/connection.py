@@ -55,9 +55,9 @@ from broker.common.fair_share import owner_of
 from broker.common.peers import end_when_revoked
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import DecodeError
+from ottla.core.slicing import TURN_MS, current_work
 from ottla.protocol.api import ApiKey
 from storage.memory import MIB, UNLIMITED, budget
-from storage.time_slicing import TURN_MS, current_work
 
 logger = logging.getLogger(__name__)
 

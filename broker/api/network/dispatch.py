@@ -55,11 +55,11 @@ from broker.api.security.session import Session
 from broker.common.measures import Durations
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import Work, check_after_pauses, paced, pause, run_coroutine
 from ottla.protocol.api import ApiKey, api_spec, request_header_version, response_header_version
 from ottla.protocol.message import Message
 from ottla.protocol.messages.fetch_response import FetchResponse
 from ottla.protocol.stepwise import TEXT_BYTES_MAX, Stepwise, decode_if_short, has_more_elements
-from storage.time_slicing import Work, check_after_pauses, paced, pause, run_coroutine
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -45,8 +45,8 @@ from controller.tasks import start_in
 from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError
 from ottla.core.problems import Problem, ProblemKind
+from ottla.core.slicing import for_each
 from storage.memory import REPORTED_MS, Use, budget
-from storage.time_slicing import for_each
 
 logger = logging.getLogger(__name__)
 

@@ -28,10 +28,10 @@ from broker.api.network.exchange import Exchange
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.access import Operation, ResourceType
 from ottla.core.errors import ProtocolError
+from ottla.core.slicing import TURN_MS
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_response import FetchResponse
 from storage.memory import budget
-from storage.time_slicing import TURN_MS
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

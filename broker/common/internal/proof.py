@@ -16,7 +16,7 @@ from controller.callers import (
     names_a_node,
 )
 from controller.state import ClusterState
-from ottla.certificates.names import identity
+from ottla.core.certificates.names import identity
 
 logger = logging.getLogger(__name__)
 

@@ -48,8 +48,8 @@ from ottla.core.clock import Clock
 from ottla.core.deleted_topics import is_deleted_name
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
+from ottla.core.slicing import paced
 from storage.memory import budget
-from storage.time_slicing import paced
 
 if TYPE_CHECKING:
     from broker.coordinators.groups.mirrored_offsets import OffsetCopy

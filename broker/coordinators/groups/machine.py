@@ -50,7 +50,7 @@ from broker.coordinators.runtime.deadlines import Sweep, earlier
 from broker.coordinators.runtime.machine import Moment, Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import paced, pause
+from ottla.core.slicing import paced, pause
 
 if TYPE_CHECKING:
     from broker.coordinators.groups.mirrored_offsets import MirroredOffsets, OffsetCopy

@@ -15,7 +15,7 @@ from broker.coordinators.runtime.machine import Turn
 from ottla.core.deleted_topics import is_deleted_name
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 _TIMESTAMP_MAX = 2**63 - 1
 _METADATA_LENGTH_MAX = TEXT_BYTES_MAX // 4

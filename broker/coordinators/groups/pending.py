@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 _Key: TypeAlias = tuple[str, int]  # topic, partition
 

@@ -14,9 +14,9 @@ from struct import Struct
 from typing import Final, TypeAlias
 
 from ottla.core.errors import DecodeError
+from ottla.core.slicing import paced, pause
 from ottla.record.batch import HEADER_SIZE, iter_records, read_header
 from ottla.record.control import ControlRecordType, control_record_type
-from storage.time_slicing import paced, pause
 
 Entry: TypeAlias = tuple[int, bytes | None, bytes | None, int | None]
 """(base offset of the batch, key, value, producer id if the record's transaction is open)."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, TypeVar, cast
 
-from storage.time_slicing import paced, paced_sorted
+from ottla.core.slicing import paced, paced_sorted
 
 TopicT = TypeVar("TopicT", str, bytes)
 

@@ -16,8 +16,8 @@ from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import FREE_STEPS, Work, paced, pause
 from ottla.record.build import RECORD_OVERHEAD_MAX, BatchBuilder
-from storage.time_slicing import FREE_STEPS, Work, paced, pause
 
 logger = logging.getLogger(__name__)
 

@@ -27,7 +27,7 @@ from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import VALID_PREVIOUS, TransactionState
 from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 IDS_PER_TURN: Final = 200
 """How many ids one `on_deadline` checks. The others stay due."""

@@ -15,7 +15,7 @@ from broker.coordinators.transactions.requests import AddRequest
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 def decide_add(

@@ -25,9 +25,9 @@ from typing import TYPE_CHECKING, Final
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.problems import Problem, ProblemKind
+from ottla.core.slicing import for_each
 from ottla.record.batch import read_header
 from storage.producers import Producer, ProducerState
-from storage.time_slicing import for_each
 
 if TYPE_CHECKING:
     from broker.coordinators.transactions.settings import TransactionSettings

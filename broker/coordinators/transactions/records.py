@@ -23,9 +23,9 @@ from broker.coordinators.runtime.partitions import by_topic
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import DecodeError
+from ottla.core.slicing import paced
 from ottla.protocol.messages.transaction_log_key import TransactionLogKey
 from ottla.protocol.messages.transaction_log_value import PartitionsSchema, TransactionLogValue
-from storage.time_slicing import paced
 
 NO_PRODUCER_ID: Final = -1
 NO_EPOCH: Final = -1

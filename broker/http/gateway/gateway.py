@@ -36,7 +36,7 @@ from broker.http.gateway.forwarding import Forwarding, not_serving
 from broker.server.broker import Broker
 from controller.rules import level_fault
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import Work, run_coroutine
+from ottla.core.slicing import Work, run_coroutine
 
 if TYPE_CHECKING:
     from broker.api.security.session import Session

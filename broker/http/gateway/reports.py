@@ -17,8 +17,8 @@ from broker.api.network.dispatch import Dispatcher
 from broker.coordinators.groups.positions import group_positions, log_bounds, partition_lag
 from broker.generated.gateway_pb2 import Logs, LogsRequest, Pulse
 from broker.server.broker import Broker
+from ottla.core.slicing import pause
 from ottla.protocol.api import ApiKey
-from storage.time_slicing import pause
 
 LAGS_MAX: Final = 20_000
 """Pairs of group and topic in one pulse."""

@@ -16,7 +16,7 @@ from broker.generated.gateway_pb2 import Pulse
 from broker.http.gateway.gateway import Gateway
 from broker.http.site.logs import ask_all
 from broker.http.site.samples import Sample, sample_between
-from storage.time_slicing import Work, paced
+from ottla.core.slicing import Work, paced
 
 logger = logging.getLogger(__name__)
 

@@ -28,9 +28,9 @@ from broker.server.settings import NodeSettings
 from controller.state import BrokerRegistration, TopicMetadata
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import Work, for_each, paced, pause, run_coroutine
 from ottla.core.units import time_text
-from ottla.local.doctor import AddressFacts, ClusterFacts, Finding, PartitionFacts, diagnose
-from storage.time_slicing import Work, for_each, paced, pause, run_coroutine
+from ottla.tools.local.doctor import AddressFacts, ClusterFacts, Finding, PartitionFacts, diagnose
 
 AUDIT_TAIL_BYTES: Final = 512 * 1024
 

@@ -19,8 +19,8 @@ from ottla.cli.output import note
 from ottla.client.cluster_settings import read_secret
 from ottla.core.errors import ConfigError
 from ottla.core.scram import ScramMechanism
-from ottla.local.plan import ADMINISTRATOR, to_toml
-from ottla.local.secure_files import PASSWORD_FILE
+from ottla.tools.local.plan import ADMINISTRATOR, to_toml
+from ottla.tools.local.secure_files import PASSWORD_FILE
 from storage.vfs import OsVfs
 
 

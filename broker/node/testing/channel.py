@@ -1,4 +1,4 @@
-"""The node's end of the control channel. ottla/local/control.py describes the protocol."""
+"""The node's end of the control channel. ottla/tools/local/control.py describes the protocol."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from broker.node.testing import network
 from broker.node.testing.controlled import ControlledNode
 from broker.node.testing.disk import Disk
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.local.control import KEPT_FILE, LINE_BYTES_MAX, SECONDS_MAX, socket_path
+from ottla.tools.local.control import KEPT_FILE, LINE_BYTES_MAX, SECONDS_MAX, socket_path
 
 logger = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from broker.node.testing.controlled import ControlledNode
-from ottla.local.control import HitCounter
+from ottla.tools.local.control import HitCounter
 from storage.vfs import Buffer, OpenMode
 from storage.vfs.real import OsFile, OsVfs
 

@@ -15,7 +15,7 @@ from broker.api.network.dispatch import Dispatcher
 from broker.node.testing.controlled import ControlledNode
 from broker.node.testing.failures import Request, failure
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.local.control import EXEMPT_CLIENT_ID, HitCounter
+from ottla.tools.local.control import EXEMPT_CLIENT_ID, HitCounter
 
 # Holds responses back.
 #

@@ -18,7 +18,7 @@ from broker.replication.replica import Replica
 from broker.replication.state.disk_delay import NO_DELAY, SAMPLE_MS, DelayHistory, DiskDelay
 from controller.rules import rules_of
 from ottla.core.problems import Problem, ProblemKind
-from storage.time_slicing import for_each
+from ottla.core.slicing import for_each
 
 if TYPE_CHECKING:
     from storage.directory import LogDirectory

@@ -32,7 +32,7 @@ from broker.replication.settings import ReplicationSettings
 from controller.rules import rules_of
 from ottla.core.addresses import Address
 from ottla.core.problems import Problem, ProblemKind
-from storage.time_slicing import for_each
+from ottla.core.slicing import for_each
 
 logger = logging.getLogger(__name__)
 

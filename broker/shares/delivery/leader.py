@@ -20,7 +20,7 @@ from broker.shares.delivery.sessions import (
 )
 from broker.shares.state.interfaces import ShareKey
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 class ShareLeader:

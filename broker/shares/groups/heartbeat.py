@@ -30,7 +30,7 @@ from broker.shares.groups.requests import ShareHeartbeat, ShareHeartbeatResult
 from broker.shares.groups.state_plans import CHECK_INTERVAL_MS, with_topics
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 WAITING_INTERVAL_MS: Final = 100
 SUBSCRIPTIONS_MAX: Final = 100_000

@@ -19,7 +19,7 @@ from broker.web.api.operation import EVENTS, JSON, Call, Operation
 from broker.web.exchange import Capacity, Exchange, Response, Router, problem_response
 from broker.web.records.writing import Writer
 from broker.web.user_request import Users
-from ottla.search import Schemas
+from ottla.tools.search import Schemas
 
 READERS_MAX: Final = 128
 """A user's requests that read records. Each holds a batch and a response of each broker."""

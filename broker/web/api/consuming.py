@@ -16,8 +16,8 @@ from ottla.client.fetcher import ConsumerRecord
 from ottla.client.model import ISOLATION_LEVELS
 from ottla.core.positions import cursor_text, parse_partitions
 from ottla.record.json_format import bytes_field
-from ottla.search import Decoder, Filter, Shown
-from ottla.search.json_text import PARSED_BYTES_MAX, is_json
+from ottla.tools.search import Decoder, Filter, Shown
+from ottla.tools.search.json_text import PARSED_BYTES_MAX, is_json
 
 PARTITIONS_MAX: Final = 256
 """Read by one request. Their cursor has to fit into a request's head."""

@@ -8,7 +8,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from broker.web.records.writing import Writer
 from broker.web.user_request import UserRequest
-from ottla.search import Schemas
+from ottla.tools.search import Schemas
 
 Q = TypeVar("Q")
 B = TypeVar("B")

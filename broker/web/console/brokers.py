@@ -7,7 +7,7 @@ from typing import Final
 from broker.http.site.messages import DescribeHealth
 from broker.web.console.page import Page, PageRequest, View
 from ottla.core.acls import Operation, ResourceType
-from ottla.reassignment.progress import Copying, copied
+from ottla.core.reassignment.progress import Copying, copied
 
 
 def show_brokers(request: PageRequest) -> View:

@@ -9,9 +9,9 @@ from itertools import islice
 from typing import Any, Final
 
 from broker.http.site.problems import Problem
-from ottla.search import Shown
-from ottla.search.json_path import QUOTED_NAME, Step, parse_path
-from ottla.search.json_text import parse
+from ottla.tools.search import Shown
+from ottla.tools.search.json_path import QUOTED_NAME, Step, parse_path
+from ottla.tools.search.json_text import parse
 
 COLUMNS_MAX: Final = 8
 OFFERED_MAX: Final = 30

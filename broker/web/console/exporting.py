@@ -16,7 +16,7 @@ from broker.web.exchange import Capacity
 from ottla.client.fetcher import ConsumerRecord
 from ottla.core.positions import time_text
 from ottla.record.json_format import json_line, record_json
-from ottla.search import Decoder, Scan
+from ottla.tools.search import Decoder, Scan
 
 RECORDS_PER_PIECE: Final = 2_000
 PIECE_BYTES: Final = 1024 * 1024

@@ -15,7 +15,7 @@ from broker.web.records.reading import Reader, decoder_for
 from ottla.client.fetcher import ConsumerRecord
 from ottla.client.model import IsolationLevel
 from ottla.core.positions import Position, cursor_text, parse_partitions
-from ottla.search import Filter, Scan
+from ottla.tools.search import Filter, Scan
 
 CONDITIONS: Final = ("key", "text", "path", "equals", "filter")
 PARTITIONS_MAX: Final = 256

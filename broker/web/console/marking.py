@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from broker.web.console.rendering import CELL_CHARACTERS_MAX
-from ottla.search import Shown
+from ottla.tools.search import Shown
 
 LINE_CHARACTERS: Final = 200
 VISIBLE_CHARACTERS: Final = 56

@@ -24,7 +24,7 @@ from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.headers import Header
 from ottla.schemas.state import Version
 from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, unframe
-from ottla.search.json_text import is_json
+from ottla.tools.search.json_text import is_json
 
 HEADERS_MAX: Final = 100
 EDITED_BYTES_MAX: Final = 36 * 1024

@@ -10,9 +10,9 @@ from typing import Final
 from broker.web.console.marking import LINE_CHARACTERS, VISIBLE_CHARACTERS, Text, excerpt, pieces_of
 from ottla.client.fetcher import ConsumerRecord
 from ottla.schemas.formats import WithBranches
-from ottla.search import Filter, Shown
-from ottla.search.conditions import Part
-from ottla.search.json_path import Step, locate
+from ottla.tools.search import Filter, Shown
+from ottla.tools.search.conditions import Part
+from ottla.tools.search.json_path import Step, locate
 
 PREVIEW_CHARACTERS: Final = 1_000
 PREVIEW_HEADERS: Final = 20

@@ -16,8 +16,8 @@ from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.core.acls import Operation, ResourceType
 from ottla.core.positions import Position, parse_position
 from ottla.record.batch import BatchHeader
-from ottla.search import Decoder, Filter, Scan, Schemas, TopicLog
-from ottla.search.scan import size_of
+from ottla.tools.search import Decoder, Filter, Scan, Schemas, TopicLog
+from ottla.tools.search.scan import size_of
 
 FETCH_BYTES: Final = 512 * 1024
 """From one broker at a time. A larger batch still arrives."""

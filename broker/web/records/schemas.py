@@ -14,8 +14,8 @@ from ottla.core.errors import OttlaError
 from ottla.schemas import formats
 from ottla.schemas.encoder import Encoder
 from ottla.schemas.state import Version
-from ottla.search import Schemas
-from ottla.search.schemas import READ_SECONDS, SchemaSource
+from ottla.tools.search import Schemas
+from ottla.tools.search.schemas import READ_SECONDS, SchemaSource
 
 __all__ = [
     "Schemas",

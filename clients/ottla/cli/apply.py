@@ -28,9 +28,9 @@ from ottla.client.target import Target, find_target
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 
 if TYPE_CHECKING:
-    from ottla.apply.execution import Applier
-    from ottla.apply.model import Declaration
-    from ottla.apply.plan import Consent, Plan
+    from ottla.tools.apply.execution import Applier
+    from ottla.tools.apply.model import Declaration
+    from ottla.tools.apply.plan import Consent, Plan
 
 BAD_FILE: Final = 2
 DIFFERS: Final = 3
@@ -106,9 +106,9 @@ def apply(
 
       ottla apply ottla.yaml --check --cluster production
     """
-    from ottla.apply.execution import Applier
-    from ottla.apply.plan import Consent
-    from ottla.apply.planner import Options
+    from ottla.tools.apply.execution import Applier
+    from ottla.tools.apply.plan import Consent
+    from ottla.tools.apply.planner import Options
 
     exclude({"--check": check, "--execute": execute})
     execute = is_executed(dry_run, execute, by_default=False)
@@ -155,8 +155,8 @@ def apply(
 
 def read_file(file: Path, *, needs_passwords: bool) -> Declaration:
     """End the command if the file has a fault."""
-    from ottla.apply.reader import parse_declaration, read_declaration
     from ottla.core.text_files import BYTES_MAX, decode_text
+    from ottla.tools.apply.reader import parse_declaration, read_declaration
 
     try:
         if str(file) != "-":
@@ -174,9 +174,9 @@ def read_file(file: Path, *, needs_passwords: bool) -> Declaration:
 
 def apply_at_start(wanted: Declaration, target: Target, *, quiet: bool) -> bool:
     """Apply a file to the cluster of `ottla up`. Report a failure, and return False for it."""
-    from ottla.apply.execution import Applier
-    from ottla.apply.planner import Options
     from ottla.client.registry_address import find_registry
+    from ottla.tools.apply.execution import Applier
+    from ottla.tools.apply.planner import Options
 
     try:
         with common.admin(target) as admin:
@@ -205,9 +205,9 @@ def _validate(applier: Applier, plan: Plan) -> None:
 
 
 def _is_starting(error: BaseException | None) -> bool:
-    from ottla.apply.execution import ApplyError
     from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError
     from ottla.schemas.client import RegistryError
+    from ottla.tools.apply.execution import ApplyError
 
     if isinstance(error, ApplyError):
         error = error.__cause__

@@ -404,8 +404,8 @@ def repair(
 
 def readable_archive(archive: str | None, bootstrap: str | None) -> str:
     """The URL of `--archive`, else of the cluster's archive. Reading it needs the server's code."""
-    from ottla.local.archive import archive_url
-    from ottla.local.cluster import require_server
+    from ottla.tools.local.archive import archive_url
+    from ottla.tools.local.cluster import require_server
 
     if archive is not None and bootstrap is not None:
         raise typer.BadParameter("--archive and --bootstrap exclude each other")

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ottla.cli.cluster_places import Places
     from ottla.client.admin import Admin
     from ottla.client.model import PartitionDescription
-    from ottla.reassignment.planner import Change
+    from ottla.core.reassignment.planner import Change
 
 app = typer.Typer(no_args_is_help=True)
 app.command(name="ok-to-stop")(ok_to_stop)
@@ -383,7 +383,7 @@ def _move(
 
 def _plan(places: Places, broker_id: int, *, is_drain: bool) -> list[Change]:
     from ottla.cli.cluster_places import plan_for
-    from ottla.reassignment.planner import Wishes
+    from ottla.core.reassignment.planner import Wishes
 
     live, own = frozenset(places.live_ids), frozenset({broker_id})
     if is_drain:

@@ -9,7 +9,11 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from ottla.certificates.names import (
+from ottla.cli.common import JsonOption
+from ottla.cli.output import print_json, print_table, say
+from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.core.addresses import Address
+from ottla.core.certificates.names import (
     CLIENT_AUTHORITY,
     NODE_AUTHORITY,
     REVOKED,
@@ -18,15 +22,11 @@ from ottla.certificates.names import (
     parse_client,
     parse_node,
 )
-from ottla.cli.common import JsonOption
-from ottla.cli.output import print_json, print_table, say
-from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
-from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError
 from ottla.core.operating_system import require_posix
 
 if TYPE_CHECKING:
-    from ottla.certificates.folder import CertificateFolder
+    from ottla.core.certificates.folder import CertificateFolder
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -91,8 +91,8 @@ def create(
     if name := first_duplicate([*(one.names[0] for one in nodes), *clients]):
         raise typer.BadParameter(f"the name {name} is given twice")
     folder = _folder(out)
-    from ottla.certificates.issuing import create as create_certificates
-    from ottla.certificates.issuing import would_create
+    from ottla.core.certificates.issuing import create as create_certificates
+    from ottla.core.certificates.issuing import would_create
 
     if not execute:
         created = would_create(folder, nodes, clients)
@@ -150,7 +150,7 @@ def renew(
     """
     execute = is_executed(dry_run, execute, by_default=True)
     folder = _folder(out)
-    from ottla.certificates.issuing import renew as renew_certificates
+    from ottla.core.certificates.issuing import renew as renew_certificates
 
     renewed = renew_certificates(
         folder,
@@ -195,7 +195,7 @@ def revoke(
     """
     execute = is_executed(dry_run, execute, by_default=False)
     folder = _folder(out)
-    from ottla.certificates.issuing import revoke as revoke_certificates
+    from ottla.core.certificates.issuing import revoke as revoke_certificates
 
     revoke_certificates(folder, names, datetime.now(UTC), execute=execute)
     if json_output:
@@ -214,7 +214,7 @@ def revoke(
 def list_(out: OutOption = Path("certs"), json_output: JsonOption = False) -> None:
     """List all certificates with their end and their names."""
     folder = _folder(out)
-    from ottla.certificates.issuing import certificates
+    from ottla.core.certificates.issuing import certificates
 
     found = certificates(folder)
     if json_output:
@@ -275,7 +275,7 @@ def client_properties(folder: Path, name: str) -> dict[str, str]:
 
 
 def _say_settings(nodes: dict[str, dict[str, Any]], clients: dict[str, dict[str, str]]) -> None:
-    from ottla.local.plan import to_toml
+    from ottla.tools.local.plan import to_toml
 
     for name, settings in nodes.items():
         say(f"\n# Settings file of {name}\n{to_toml(settings).rstrip()}")
@@ -291,7 +291,7 @@ def _say_settings(nodes: dict[str, dict[str, Any]], clients: dict[str, dict[str,
 
 def _folder(path: Path) -> CertificateFolder:
     require_cryptography("'ottla certs'")
-    from ottla.certificates.folder import CertificateFolder
+    from ottla.core.certificates.folder import CertificateFolder
 
     return CertificateFolder(path)
 

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from ottla.client.admin import Admin
     from ottla.client.model import BrokerDescription, TopicDescription
     from ottla.client.reassignments import LogDirectoryDescription, OngoingReassignment
-    from ottla.reassignment.planner import Broker, Change, PartitionPlace, Wishes
-    from ottla.reassignment.progress import Sizes
+    from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes
+    from ottla.core.reassignment.progress import Sizes
 
 
 ANSWER_MS_MAX: Final = 2_000
@@ -41,8 +41,8 @@ class Places:
     def partitions(self, topics: Collection[str] = ()) -> list[PartitionPlace]:
         """The partitions of these topics, or of all topics, internal ones included. A partition
         that is moving has its target replicas."""
-        from ottla.reassignment.planner import PartitionPlace
-        from ottla.reassignment.progress import bytes_of
+        from ottla.core.reassignment.planner import PartitionPlace
+        from ottla.core.reassignment.progress import bytes_of
 
         unknown = set(topics).difference(topic.name for topic in self.topics)
         if unknown:
@@ -63,7 +63,7 @@ class Places:
 
     def planned_for(self, ids: Collection[int]) -> list[Broker]:
         """The live brokers with these ids. ConfigError: one of them is not live."""
-        from ottla.reassignment.planner import Broker
+        from ottla.core.reassignment.planner import Broker
 
         live = {broker.broker_id: broker for broker in self.brokers}
         missing = [broker_id for broker_id in ids if broker_id not in live]
@@ -72,7 +72,7 @@ class Places:
         return [Broker(b, live[b].rack, self._space_of(b), b in self.drained) for b in sorted(ids)]
 
     def _space_of(self, broker_id: int) -> int | None:
-        from ottla.reassignment.progress import bytes_of
+        from ottla.core.reassignment.progress import bytes_of
 
         if broker_id not in self.free_bytes:
             return None
@@ -149,7 +149,7 @@ def plan_for(
     places: Places, topics: Collection[str], ids: Collection[int], wishes: Wishes
 ) -> list[Change]:
     """The plan that puts the partitions of these topics (or all) on these brokers."""
-    from ottla.reassignment.planner import plan
+    from ottla.core.reassignment.planner import plan
 
     for broker_id in sorted(places.drained.intersection(ids)):
         note(f"Broker {broker_id} receives nothing until 'ottla broker fill {broker_id}'.")

@@ -38,7 +38,7 @@ def console(
     """
     import webbrowser
 
-    from ottla.local.health import http_address_of
+    from ottla.tools.local.health import http_address_of
 
     cluster, target = chosen_cluster(context, data, bootstrap)
     if cluster is not None:

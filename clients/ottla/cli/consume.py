@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from ottla.client.cluster import Cluster
     from ottla.client.consumer import Consumer, Start
     from ottla.client.model import Isolation
-    from ottla.search import Decoder, Filter
+    from ottla.tools.search import Decoder, Filter
 
 _RANGE = "Where to start and end"
 _FILTER = "Filter and decoding"
@@ -365,7 +365,7 @@ def _decoder(
     cluster: Cluster, target: Target, topic: str, schema: Path | None, registry: str | None
 ) -> Decoder:
     from ottla.cli.schema_source import CommandSchemas
-    from ottla.search import Decoder
+    from ottla.tools.search import Decoder
 
     text = "" if schema is None else read_text_file(schema)
     return Decoder(topic, schema_text=text, source=CommandSchemas(cluster, target, registry))
@@ -374,7 +374,7 @@ def _decoder(
 def _filter(
     decoder: Decoder, key: str | None, text: str | None, where: list[str], filters: list[str]
 ) -> Filter:
-    from ottla.search import Filter
+    from ottla.tools.search import Filter
 
     if any(re.match(r"not [^<>!]*$|[^=<>!]*=.* (and|or) .*[=<>]", one, re.I) for one in where):
         note("--where reads this as one condition. For 'and', 'or' and 'not', use --filter.")
@@ -405,7 +405,7 @@ def _consume_stored(
     """Print stored records, and return the offsets at which new records begin."""
     from ottla.cli.stored_records import StoredRecords
     from ottla.client.model import ISOLATION_LEVELS
-    from ottla.search import TopicLog
+    from ottla.tools.search import TopicLog
 
     if (
         start

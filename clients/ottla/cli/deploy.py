@@ -21,13 +21,13 @@ from ottla.core.errors import ConfigError
 from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.core.operating_system import require_posix
 from ottla.core.units import parse_duration_ms
-from ottla.deploy.checks import Check
-from ottla.deploy.plan import Machine, Plan, archive_folder, parse_host
-from ottla.local.archive import URL_SETTING
-from ottla.local.plan import RAFT_PORT_DISTANCE
+from ottla.tools.deploy.checks import Check
+from ottla.tools.deploy.plan import Machine, Plan, archive_folder, parse_host
+from ottla.tools.local.archive import URL_SETTING
+from ottla.tools.local.plan import RAFT_PORT_DISTANCE
 
 if TYPE_CHECKING:
-    from ottla.deploy.cluster_folder import ClusterFolder
+    from ottla.tools.deploy.cluster_folder import ClusterFolder
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -165,8 +165,8 @@ def install(
     if wait_ms is None:
         raise typer.BadParameter(f"expected a time such as 5m, not '{wait}'", param_hint="--wait")
     require_posix("'ottla deploy'")
-    from ottla.deploy import installing
-    from ottla.deploy.machine_folder import MachineFolder
+    from ottla.tools.deploy import installing
+    from ottla.tools.deploy.machine_folder import MachineFolder
 
     with _file_errors():
         installing.install(MachineFolder.read(folder), ignore or (), wait_ms / 1000, say)
@@ -286,7 +286,7 @@ def uninstall(dry_run: DryRunOption = False, execute: ExecuteOption = False) -> 
     """Stop this machine's node, and delete its service, settings and keys. Its data stays."""
     execute = is_executed(dry_run, execute, by_default=True)
     require_posix("'ottla deploy'")
-    from ottla.deploy import installing
+    from ottla.tools.deploy import installing
 
     with _file_errors():
         found = installing.uninstall(execute=execute)
@@ -300,7 +300,7 @@ def uninstall(dry_run: DryRunOption = False, execute: ExecuteOption = False) -> 
 @contextlib.contextmanager
 def _cluster_folder(path: Path) -> Iterator[ClusterFolder]:
     require_cryptography("'ottla deploy'")
-    from ottla.deploy.cluster_folder import ClusterFolder
+    from ottla.tools.deploy.cluster_folder import ClusterFolder
 
     with _file_errors():
         yield ClusterFolder(path, datetime.now(UTC))
@@ -315,7 +315,7 @@ def _file_errors() -> Iterator[None]:
 
 
 def _refuse_running(plan: Plan, machine: Machine, remedy: str) -> None:
-    from ottla.deploy.service import accepts_connections
+    from ottla.tools.deploy.service import accepts_connections
 
     if accepts_connections(address := plan.address(machine.host)):
         raise ConfigError(

@@ -37,12 +37,12 @@ def export(
 
       ottla export --only topics,schemas
     """
-    from ottla.apply.model import SECTIONS
-    from ottla.apply.observer import forbidden_sections, observe
-    from ottla.apply.subjects import latest_schemas
-    from ottla.apply.writer import export_document, yaml_text
     from ottla.client.registry_address import NoRegistryError
     from ottla.schemas.client import RegistryError
+    from ottla.tools.apply.model import SECTIONS
+    from ottla.tools.apply.observer import forbidden_sections, observe
+    from ottla.tools.apply.subjects import latest_schemas
+    from ottla.tools.apply.writer import export_document, yaml_text
 
     sections = {one.strip() for text in only or SECTIONS for one in text.split(",")}
     if not sections.issubset(SECTIONS):

@@ -12,7 +12,7 @@ from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.operating_system import IS_POSIX
 
 if TYPE_CHECKING:
-    from ottla.local.cluster import LocalCluster
+    from ottla.tools.local.cluster import LocalCluster
 
 DEFAULT_DATA = Path(DEFAULT_FOLDER)
 
@@ -24,7 +24,7 @@ DataOption = Annotated[
 
 def existing_cluster(data: Path) -> LocalCluster:
     """The cluster in a folder. ConfigError: there is none."""
-    from ottla.local.cluster import LocalCluster
+    from ottla.tools.local.cluster import LocalCluster
 
     cluster = LocalCluster.load(data)
     if cluster is None:

@@ -69,7 +69,7 @@ def down(
 
       ottla down --delete --data /tmp/one
     """
-    from ottla.local.cluster import locked
+    from ottla.tools.local.cluster import locked
 
     existing_cluster(data)
     with locked(data):
@@ -117,7 +117,7 @@ def status(
       ottla status --bootstrap 127.0.0.1:9092 --json
     """
     from ottla.client.admin import Admin
-    from ottla.local.health import observe
+    from ottla.tools.local.health import observe
 
     cluster, target = chosen_cluster(context, data, bootstrap)
     if cluster is not None:
@@ -153,7 +153,7 @@ def logs(
 
       ottla logs --lines 200
     """
-    from ottla.local.tail import Follower, follow_files
+    from ottla.tools.local.tail import Follower, follow_files
 
     cluster = existing_cluster(data)
     nodes = cluster.plan.nodes if node is None else (cluster.plan.node(node),)
@@ -208,9 +208,9 @@ def doctor(
 
       ottla doctor --bootstrap broker.example:9092 --http controller.example:9404
     """
-    from ottla.local.checklist import lacks_required, with_checklist
-    from ottla.local.doctor import diagnose, load_hints
-    from ottla.local.health import observe_for_doctor
+    from ottla.tools.local.checklist import lacks_required, with_checklist
+    from ottla.tools.local.doctor import diagnose, load_hints
+    from ottla.tools.local.health import observe_for_doctor
 
     cluster, target = chosen_cluster(context, data, bootstrap)
     facts = observe_for_doctor(target.bootstrap, cluster, target.security, http or ())
@@ -271,8 +271,8 @@ def restart(
 
       ottla restart 2          node 2 alone
     """
-    from ottla.local.cluster import locked, require_server
-    from ottla.local.restart import restart as restart_nodes
+    from ottla.tools.local.cluster import locked, require_server
+    from ottla.tools.local.restart import restart as restart_nodes
 
     require_server()
     if node is not None:

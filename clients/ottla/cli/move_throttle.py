@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from ottla.cli.output import say
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.reassignment.throttles import (
+from ottla.core.reassignment.throttles import (
     LISTS,
     RATES,
     ListEntries,
@@ -24,7 +24,7 @@ from ottla.reassignment.throttles import (
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
     from ottla.client.configs import ConfigResource
-    from ottla.reassignment.progress import Copying
+    from ottla.core.reassignment.progress import Copying
 
 
 class MoveThrottle:

@@ -17,12 +17,12 @@ from ottla.cli.output import say
 from ottla.cli.progress import LINE_EVERY_SECONDS as LINE_EVERY_SECONDS
 from ottla.cli.progress import ProgressLine, bar
 from ottla.core.errors import ProtocolError
+from ottla.core.reassignment.progress import Copying, Measure, Pace
 from ottla.core.units import bytes_text, time_text
-from ottla.reassignment.progress import Copying, Measure, Pace
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.reassignment.plan_file import Targets
+    from ottla.core.reassignment.plan_file import Targets
 
 POLL_SECONDS: Final = 0.5
 LAST_LOOKS_MAX: Final = 10

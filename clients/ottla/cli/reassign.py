@@ -16,7 +16,7 @@ from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.core.units import bytes_text
 
 if TYPE_CHECKING:
-    from ottla.reassignment.planner import Change
+    from ottla.core.reassignment.planner import Change
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -96,8 +96,8 @@ def plan(
       ottla reassign plan --drain 3 --out plan.json
     """
     from ottla.cli.cluster_places import parse_ids, places_of, plan_for
-    from ottla.reassignment.plan_file import plan_text
-    from ottla.reassignment.planner import Wishes
+    from ottla.core.reassignment.plan_file import plan_text
+    from ottla.core.reassignment.planner import Wishes
 
     named = None if brokers is None else parse_ids(brokers, "--brokers")
     with common.admin(bootstrap) as admin:
@@ -138,8 +138,8 @@ def apply(
 
       ottla reassign apply plan.json --throttle 50MB/s
     """
+    from ottla.core.reassignment.plan_file import parse_plan
     from ottla.core.text_files import read_text_file
-    from ottla.reassignment.plan_file import parse_plan
 
     execute = is_executed(dry_run, execute, by_default=True)
     targets = parse_plan(read_text_file(file))
@@ -147,7 +147,7 @@ def apply(
         run_plan(targets, throttle, bootstrap, json_output=json_output)
         return
     from ottla.cli.cluster_places import places_of
-    from ottla.reassignment.planner import changes_to
+    from ottla.core.reassignment.planner import changes_to
 
     parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
@@ -201,8 +201,8 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
       ottla reassign status
     """
     from ottla.cli.cluster_places import sizes_of
+    from ottla.core.reassignment.progress import Copying, copied
     from ottla.core.units import bytes_text
-    from ottla.reassignment.progress import Copying, copied
 
     with common.admin(bootstrap) as admin:
         ongoing = admin.list_reassignments()

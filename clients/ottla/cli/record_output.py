@@ -10,7 +10,7 @@ from ottla.record.json_format import json_line, record_json
 
 if TYPE_CHECKING:
     from ottla.client.fetcher import ConsumerRecord
-    from ottla.search import Decoder, Shown
+    from ottla.tools.search import Decoder, Shown
 
 _NOTES_MAX = 5
 """Reasons why single values are not decoded. The decoder's own warning may follow them."""

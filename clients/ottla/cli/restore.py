@@ -24,7 +24,7 @@ from ottla.core.backup import RestorePlan, RestoreRequest
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.problems import named
 from ottla.core.units import bytes_text
-from ottla.local.archive import URL_SETTING, create_archive
+from ottla.tools.local.archive import URL_SETTING, create_archive
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -251,7 +251,7 @@ def _check_request(request: RestoreRequest, directories: list[Path], *, from_kaf
 def _archive_of_empty_cluster(cluster: target.Target) -> str:
     """The URL. A conversion may take hours, so this refuses early what the broker would refuse."""
     from ottla.client.configs import ConfigResource, ResourceKind
-    from ottla.local.cluster import require_server
+    from ottla.tools.local.cluster import require_server
 
     require_server()
     with common.admin(cluster) as admin:
@@ -270,7 +270,7 @@ def _archive_of_empty_cluster(cluster: target.Target) -> str:
 
 def _is_new_cluster(data: Path, url: str) -> bool:
     """The folder may also have a cluster of this archive, so that the command can be repeated."""
-    from ottla.local.cluster import LocalCluster
+    from ottla.tools.local.cluster import LocalCluster
 
     existing = LocalCluster.load(data)
     if existing is not None and existing.plan.settings.get(URL_SETTING) != url:

@@ -8,7 +8,7 @@ from ottla.cli.registry import named_registry, registry_of
 from ottla.client.cluster import Cluster
 from ottla.client.registry_address import NoRegistryError
 from ottla.client.target import Target
-from ottla.search.schemas import Schemas, SchemaSource, TopicNotReadable, schema_key
+from ottla.tools.search.schemas import Schemas, SchemaSource, TopicNotReadable, schema_key
 
 
 class CommandSchemas(SchemaSource):

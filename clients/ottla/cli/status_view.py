@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
     from rich.table import Table
 
-    from ottla.local.doctor import ClusterFacts, Finding
-    from ottla.local.health import ClusterStatus
+    from ottla.tools.local.doctor import ClusterFacts, Finding
+    from ottla.tools.local.health import ClusterStatus
 
 _TOPICS_SHOWN = 20
 _LEADERS_SHOWN = 12

@@ -11,7 +11,7 @@ from typing import Final
 from ottla.cli.output import note
 from ottla.client.fetcher import ConsumerRecord
 from ottla.core.positions import Position, cursor_text
-from ottla.search import Filter, Scan, TopicLog
+from ottla.tools.search import Filter, Scan, TopicLog
 
 _STEP_RECORDS: Final = 2_000
 _STEP_SECONDS: Final = 0.5

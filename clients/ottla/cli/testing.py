@@ -51,7 +51,7 @@ def run_test_cluster(
     parent_pid = os.getppid()
     chosen = dict(map(parse_setting, settings or []))
 
-    from ottla.local.launcher import shared_launcher
+    from ottla.tools.local.launcher import shared_launcher
 
     shared_launcher()  # it imports the server while this process imports the client
 

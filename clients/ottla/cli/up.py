@@ -28,8 +28,8 @@ from ottla.cli.watch import watch_until_interrupted
 from ottla.client.target import Target
 from ottla.core.errors import OttlaError
 from ottla.core.operating_system import require_posix
-from ottla.local import failover_settings
-from ottla.local.archive import (
+from ottla.tools.local import failover_settings
+from ottla.tools.local.archive import (
     LAG_SETTING,
     URL_SETTING,
     archive_url,
@@ -39,8 +39,8 @@ from ottla.local.archive import (
 
 if TYPE_CHECKING:
     from ottla.client.security import Security
-    from ottla.local.cluster import LocalCluster
-    from ottla.local.plan import ClusterPlan
+    from ottla.tools.local.cluster import LocalCluster
+    from ottla.tools.local.plan import ClusterPlan
 
 DEFAULT_PORT = 9092
 DEFAULT_BROKERS = 3
@@ -154,14 +154,14 @@ def started_cluster(
 ) -> Iterator[tuple[LocalCluster, float]]:
     """Yield the ready cluster and the seconds of its start. With `detach`, it outlives the
     block."""
-    from ottla.local.launcher import shared_launcher
+    from ottla.tools.local.launcher import shared_launcher
 
     require_posix()
     shared_launcher()  # it imports the server while this process imports the client
 
-    from ottla.local import parent_pipe
-    from ottla.local.cluster import locked
-    from ottla.local.first_start import left_as_found, missing_folders
+    from ottla.tools.local import parent_pipe
+    from ottla.tools.local.cluster import locked
+    from ottla.tools.local.first_start import left_as_found, missing_folders
 
     signal.signal(signal.SIGTERM, _interrupt)
     missing = missing_folders(data)
@@ -214,8 +214,8 @@ def _cluster_to_start(
     """The cluster in the folder, or a new one. OttlaError: the options do not fit the existing
     one."""
     from ottla.core.identifiers import random_uuid, uuid_text
-    from ottla.local.cluster import LocalCluster
-    from ottla.local.plan import ClusterPlan, grown, moved, plan_ports
+    from ottla.tools.local.cluster import LocalCluster
+    from ottla.tools.local.plan import ClusterPlan, grown, moved, plan_ports
 
     cluster = LocalCluster.load(data)
     before = {} if cluster is None else cluster.plan.settings
@@ -266,8 +266,8 @@ def _cluster_to_start(
 def _create_administrator(cluster: LocalCluster) -> None:
     """Start an open cluster once more, and give it the user that a secure one needs first."""
     from ottla.client.admin import Admin
-    from ottla.local.plan import ADMINISTRATOR
-    from ottla.local.secure_files import administrator_password
+    from ottla.tools.local.plan import ADMINISTRATOR
+    from ottla.tools.local.secure_files import administrator_password
 
     if cluster.running():
         raise OttlaError("some nodes of the cluster run; stop them before you make it secure")
@@ -283,7 +283,7 @@ def _create_administrator(cluster: LocalCluster) -> None:
 
 def _check_settings(plan: ClusterPlan, data: Path, options: list[str]) -> None:
     """Reject wrong settings before they are stored. `options` are those that changed some."""
-    from ottla.local.cluster import why_refused
+    from ottla.tools.local.cluster import why_refused
 
     if options and (reason := why_refused(plan, data)):
         raise typer.BadParameter(reason, param_hint=" or ".join(options))
@@ -306,8 +306,8 @@ def _undo_start(cluster: LocalCluster, before: set[int]) -> None:
 
 def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
     """Start all nodes and wait until every node is a member of the cluster."""
-    from ottla.local.health import brokers_seen
-    from ottla.local.lost_voters import add_lost_voters, start_lost_voters
+    from ottla.tools.local.health import brokers_seen
+    from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
 
     everyone = {node.node_id for node in cluster.plan.nodes}
     waiting = set(everyone)
@@ -353,7 +353,7 @@ def _warn_of_archive(cluster: LocalCluster) -> None:
 
 
 def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
-    from ottla.local.secure_files import CLIENTS
+    from ottla.tools.local.secure_files import CLIENTS
 
     count = len(cluster.plan.nodes)
     noun = "broker is" if count == 1 else "brokers are"

@@ -16,8 +16,8 @@ from ottla.cli.status_view import console, spinner, status_view
 from ottla.core.errors import OttlaError
 
 if TYPE_CHECKING:
-    from ottla.local.cluster import LocalCluster
-    from ottla.local.health import ClusterStatus
+    from ottla.tools.local.cluster import LocalCluster
+    from ottla.tools.local.health import ClusterStatus
 
 REFRESH_SECONDS = 1.0
 LOCK_SECONDS_MAX = 10.0
@@ -55,7 +55,7 @@ def watch_until_interrupted(cluster: LocalCluster, *, quiet: bool) -> None:
 
 def _goes_on(cluster: LocalCluster) -> bool:
     """Whether a node runs, or another command is about to start one again."""
-    from ottla.local.cluster import locked
+    from ottla.tools.local.cluster import locked
 
     if cluster.running():
         return True
@@ -71,7 +71,7 @@ def _goes_on(cluster: LocalCluster) -> bool:
 
 def _stop(cluster: LocalCluster) -> bool:
     """Stop the running nodes. Return whether all stopped cleanly."""
-    from ottla.local.cluster import locked
+    from ottla.tools.local.cluster import locked
 
     if not cluster.exists_in(cluster.directory):
         return True
@@ -88,7 +88,7 @@ def _show_live(cluster: LocalCluster) -> None:
     from rich.live import Live
 
     from ottla.client.admin import Admin
-    from ottla.local.health import observe
+    from ottla.tools.local.health import observe
 
     bootstrap, security = cluster.plan.bootstrap, cluster.security
     earlier: ClusterStatus | None = None

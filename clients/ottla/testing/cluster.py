@@ -21,15 +21,15 @@ from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.local.archive import URL_SETTING, archive_url, create_archive
-from ottla.local.cluster import LocalCluster
-from ottla.local.control import EXEMPT_CLIENT_ID, Control
-from ottla.local.health import brokers_seen
-from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, SettingValue, plan_on_ports
-from ottla.local.ports import free_ports
-from ottla.local.secure_files import CLIENTS
 from ottla.testing.faults import Faults
 from ottla.testing.node_commands import ClusterTime, clear
+from ottla.tools.local.archive import URL_SETTING, archive_url, create_archive
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.control import EXEMPT_CLIENT_ID, Control
+from ottla.tools.local.health import brokers_seen
+from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, SettingValue, plan_on_ports
+from ottla.tools.local.ports import free_ports
+from ottla.tools.local.secure_files import CLIENTS
 
 _START_TRIES_MAX = 3
 _POLL_SECONDS = 0.05
@@ -303,10 +303,10 @@ class Cluster(Faults):
 
     def apply(self, file: Path | str) -> None:
         """Run `ottla apply FILE --development --execute`, and wait until its topics are served."""
-        from ottla.apply.execution import Applier
-        from ottla.apply.planner import Options
-        from ottla.apply.reader import read_declaration
         from ottla.schemas.client import RegistryClient, basic
+        from ottla.tools.apply.execution import Applier
+        from ottla.tools.apply.planner import Options
+        from ottla.tools.apply.reader import read_declaration
 
         def registry() -> RegistryClient:
             security = self.security or Security()

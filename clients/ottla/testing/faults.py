@@ -11,10 +11,10 @@ from functools import partial
 from typing import Any, Final, NamedTuple, Self, TypeVar
 
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError
-from ottla.local.control import Control, HitCounter
-from ottla.local.plan import ClusterPlan
 from ottla.protocol.api import API_SPECS, ApiKey, ApiSpec
 from ottla.protocol.entities import EntityType, paths
+from ottla.tools.local.control import Control, HitCounter
+from ottla.tools.local.plan import ClusterPlan
 
 _POLL_SECONDS: Final = 0.005
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from ottla.core.clock import Jump, SystemClock
 from ottla.core.errors import OttlaError
-from ottla.local.control import Control
+from ottla.tools.local.control import Control
 
 AHEAD_MS_MAX: Final = 100 * 366 * 86_400_000
 JUMPS_MAX: Final = 10_000

@@ -14,8 +14,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-from ottla.local.plan import ADMINISTRATOR
-from ottla.local.ports import free_ports
+from ottla.tools.local.plan import ADMINISTRATOR
+from ottla.tools.local.ports import free_ports
 from tests.benchmark.compare.system import NODES, System
 from tests.support.kafka.apache_kafka import JARS_VARIABLE, java
 from tests.support.security.certificates import Authority

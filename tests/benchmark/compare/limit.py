@@ -10,12 +10,12 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from ottla.local.ports import free_ports
 from ottla.protocol.messages.produce_response import (
     PartitionProduceResponse,
     ProduceResponse,
     TopicProduceResponse,
 )
+from ottla.tools.local.ports import free_ports
 from tests.benchmark.compare.raw_load import Target
 from tests.benchmark.compare.system import PARTITIONS, cpu_seconds_with_children
 from tests.benchmark.requests import PRODUCE_VERSION

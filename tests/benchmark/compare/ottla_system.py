@@ -7,9 +7,9 @@ import shutil
 from pathlib import Path
 
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.local.cluster import LocalCluster
-from ottla.local.launcher import Launcher, shared_launcher
-from ottla.local.plan import ClusterPlan, plan_ports
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.launcher import Launcher, shared_launcher
+from ottla.tools.local.plan import ClusterPlan, plan_ports
 from tests.benchmark.compare.system import NODES, System, cpu_seconds_of
 from tests.support.cluster.shell import first_port
 from tests.support.security.certificates import Authority

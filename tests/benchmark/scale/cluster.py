@@ -16,9 +16,9 @@ from broker.api.handlers import LATER_SECONDS
 from ottla.client.admin import Admin
 from ottla.client.model import OffsetSpec, PartitionDescription
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, NodePlan, plan_on_ports
-from ottla.local.ports import free_ports
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, NodePlan, plan_on_ports
+from ottla.tools.local.ports import free_ports
 from tests.benchmark.scale.cgroups import CpuController
 from tests.support.waiting import attempts
 

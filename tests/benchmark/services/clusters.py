@@ -13,7 +13,7 @@ from pathlib import Path
 
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
-from ottla.local.secure_files import librdkafka_settings
+from ottla.tools.local.secure_files import librdkafka_settings
 from tests.benchmark import release
 from tests.benchmark.compare.conditions import kafka_version
 from tests.benchmark.compare.kafka_system import PASSWORD, KafkaSystem

@@ -17,7 +17,7 @@ import aiokafka
 import confluent_kafka
 import kafka
 
-from ottla.local.failover_settings import JAVA, LIBRDKAFKA, PYTHON_PRODUCERS
+from ottla.tools.local.failover_settings import JAVA, LIBRDKAFKA, PYTHON_PRODUCERS
 from tests.benchmark.compare.kafka_system import class_path
 
 TOPIC = "silence"

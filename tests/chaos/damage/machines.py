@@ -10,9 +10,9 @@ from unittest.mock import patch
 
 from controller.quorum.bootstrap import format_joiner
 from ottla.client.admin import Admin
-from ottla.local.launcher import shared_launcher
-from ottla.local.plan import SettingValue
 from ottla.testing import Cluster
+from ottla.tools.local.launcher import shared_launcher
+from ottla.tools.local.plan import SettingValue
 from tests.chaos.damage.plan import Fault
 from tests.chaos.hosts import faketime_library
 from tests.support.machine.mounts import Ext4
@@ -103,4 +103,6 @@ def _forking() -> contextlib.AbstractContextManager[object]:
     launcher = shared_launcher()
     if launcher is None or not launcher.wait_ready():
         return contextlib.nullcontext()
-    return patch("ottla.local.cluster.start_node", lambda *given: launcher.start_node(*given[:4]))
+    return patch(
+        "ottla.tools.local.cluster.start_node", lambda *given: launcher.start_node(*given[:4])
+    )

@@ -19,7 +19,7 @@ from pathlib import Path
 from ottla.client.admin import Admin
 from ottla.client.security import Security
 from ottla.core.errors import OttlaError
-from ottla.local.plan import SettingValue
+from ottla.tools.local.plan import SettingValue
 from tests.chaos.availability import Injury, gaps
 from tests.chaos.checker import Final, Kind, Violation
 from tests.chaos.history import TopicHistory, key_and_number

@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from ottla.local.readiness import problems_of_broker
+from ottla.tools.local.readiness import problems_of_broker
 from tests.chaos.clients import CLIENT_LOG
 from tests.chaos.year.clone import can_isolate, delete_everything, require_refusals, run_clone
 from tests.chaos.year.operations import Year

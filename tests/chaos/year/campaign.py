@@ -13,7 +13,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from ottla.client.model import OffsetSpec
-from ottla.local.readiness import problems_of_broker
+from ottla.tools.local.readiness import problems_of_broker
 from tests.chaos import bank
 from tests.chaos.churn import TOPIC_PREFIX
 from tests.chaos.clients import CLIENT_LOG

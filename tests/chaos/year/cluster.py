@@ -9,9 +9,9 @@ from functools import cached_property
 from pathlib import Path
 
 from ottla.client import Admin
-from ottla.local.plan import ClusterPlan, SettingValue
 from ottla.testing import Cluster
 from ottla.testing.node_commands import ClusterTime
+from ottla.tools.local.plan import ClusterPlan, SettingValue
 from tests.chaos.secure import PASSWORD, USER
 from tests.chaos.shares.load import SHARE_SETTINGS
 from tests.chaos.year.model import OFFSETS_RETENTION_DAYS

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from ottla.client import Admin
-from ottla.local.plan import CERTIFICATES
+from ottla.tools.local.plan import CERTIFICATES
 from tests.chaos.secure import run_certs
 from tests.chaos.year import archive_events
 from tests.chaos.year.operations import Year

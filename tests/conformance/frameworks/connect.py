@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from ottla.client.admin import Admin
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.chaos.exactly_once.application import INPUT
 from tests.conformance.frameworks.pipeline import POLL_SECONDS, Pipeline, call_http
 from tests.conformance.frameworks.verdict import KEYS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.conformance.frameworks.pipeline import Pipeline, call_http
 
 

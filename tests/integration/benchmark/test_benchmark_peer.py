@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from ottla.local.plan import ClusterPlan, plan_on_ports, to_toml
-from ottla.local.ports import free_ports, port_is_free
-from ottla.local.processes import server_command
 from ottla.record.build import build_batch
+from ottla.tools.local.plan import ClusterPlan, plan_on_ports, to_toml
+from ottla.tools.local.ports import free_ports, port_is_free
+from ottla.tools.local.processes import server_command
 from tests.benchmark.compare.crowd import PIECES, Crowd
 from tests.benchmark.compare.peer_system import Peer, PeerSystem
 from tests.benchmark.compare.starts import wait_first_acknowledged

@@ -7,10 +7,10 @@ import subprocess
 import pytest
 
 from ottla.client import Admin
-from ottla.local.cluster import LocalCluster
-from ottla.local.ports import free_ports
-from ottla.local.readiness import problems_at
 from ottla.testing import Cluster
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.ports import free_ports
+from ottla.tools.local.readiness import problems_at
 from tests.support.cluster.operating import (
     BIN,
     log_directory,

@@ -27,7 +27,7 @@ from ottla.core.addresses import Address
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode
 from ottla.core.problems import Problem, ProblemKind
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.in_loop import in_loop
 from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import SECONDS_MAX, async_wait_until

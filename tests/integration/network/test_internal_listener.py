@@ -21,8 +21,8 @@ from broker.common.internal.server import GrpcServer
 from broker.common.internal.settings import NodeTlsSettings
 from broker.common.internal.stream import StreamClosed
 from broker.common.internal.tls import dialling_context, listening_context
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.ports import free_ports
 from tests.support.cluster.topics import create_topic
 from tests.support.in_loop import in_loop
 from tests.support.security.certificates import Authority, Signed

@@ -20,8 +20,8 @@ from broker.common.internal.dialing import open_call
 from broker.common.internal.server import GrpcServer
 from broker.common.internal.stream import StreamClosed
 from controller.channels import open_channel
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.ports import free_ports
 from tests.support.cluster.topics import create_topic
 from tests.support.in_loop import in_loop
 from tests.support.machine.lines import Lines, settings_on_lines

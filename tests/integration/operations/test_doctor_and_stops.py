@@ -7,8 +7,8 @@ import pytest
 
 from ottla.client import Admin
 from ottla.client.stopping import find_obstacles
-from ottla.local.health import observe_for_doctor
 from ottla.testing import Cluster
+from ottla.tools.local.health import observe_for_doctor
 from tests.support.cluster.operating import ottla, second_process
 from tests.support.waiting import wait_until
 

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.local.processes import process_started
+from ottla.tools.local.processes import process_started
 from tests.support.cluster.local_user import user as user
 from tests.support.cluster.shell import (
     OTTLA,

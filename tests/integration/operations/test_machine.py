@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ottla.client.admin import Admin
-from ottla.local.health import brokers_seen
-from ottla.local.plan import ClusterPlan, plan_ports, to_toml
+from ottla.tools.local.health import brokers_seen
+from ottla.tools.local.plan import ClusterPlan, plan_ports, to_toml
 from tests.support.cluster.shell import BIN, SECONDS_MAX, User, first_port, wait_gone
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until

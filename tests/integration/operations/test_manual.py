@@ -27,8 +27,8 @@ from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
 from ottla.cli.main import build_app
 from ottla.client import Producer
-from ottla.local.plan import ClusterPlan, plan_ports, to_toml
 from ottla.testing import Cluster
+from ottla.tools.local.plan import ClusterPlan, plan_ports, to_toml
 from tests.support.app.first_application import session
 from tests.support.cluster.code_blocks import blocks
 from tests.support.cluster.shell import BIN, INSTALLED, User, first_port

@@ -11,8 +11,8 @@ import urllib.request
 import pytest
 
 from ottla.client import Consumer, Producer
-from ottla.local.plan import ClusterPlan
 from ottla.testing import Cluster
+from ottla.tools.local.plan import ClusterPlan
 from tests.support.cluster.shell import SECONDS_MAX, first_port
 from tests.support.machine.other_systems import MACOS_DESCRIPTORS_MAX, imitating
 

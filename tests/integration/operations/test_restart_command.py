@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.local.processes import process_started
+from ottla.tools.local.processes import process_started
 from tests.support.cluster.shell import OTTLA, SECONDS_MAX, Terminal, User, first_port, wait_gone
 
 SERVER = str(Path(OTTLA).with_name("ottla-server"))

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from ottla import __version__
-from ottla.local.plan import to_toml
 from ottla.testing import Cluster
+from ottla.tools.local.plan import to_toml
 from tests.support.cluster.shell import OTTLA
 from tests.support.waiting import attempts
 

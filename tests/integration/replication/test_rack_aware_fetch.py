@@ -12,8 +12,8 @@ import pytest
 
 from broker.replication.leader.replica_selector import RACK_AWARE
 from ottla.client.admin import Admin
-from ottla.local.plan import ClusterPlan, NodePlan
 from ottla.testing import Cluster
+from ottla.tools.local.plan import ClusterPlan, NodePlan
 from tests.support.waiting import attempts
 
 SECONDS_MAX = 60

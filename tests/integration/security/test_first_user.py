@@ -10,10 +10,10 @@ import confluent_kafka.admin as confluent
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports, to_toml
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports, to_toml
+from ottla.tools.local.ports import free_ports
 from tests.support.broker.node_settings import CLUSTER_ID
 from tests.support.waiting import SECONDS_MAX
 

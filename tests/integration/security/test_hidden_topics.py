@@ -9,8 +9,8 @@ from ottla.core.acl_words import entries, parse_resource
 from ottla.core.acls import AclPermission
 from ottla.core.backup import RestoreRequest
 from ottla.core.errors import ProtocolError
-from ottla.local.health import observe_for_doctor
 from ottla.testing import Cluster
+from ottla.tools.local.health import observe_for_doctor
 from tests.support.http import web
 from tests.support.waiting import wait_until
 

@@ -17,8 +17,8 @@ import pytest
 from controller.generated import control_pb2
 from ottla.client.admin import Admin
 from ottla.core.errors import ErrorCode
-from ottla.local.plan import ClusterPlan
 from ottla.testing import Cluster
+from ottla.tools.local.plan import ClusterPlan
 from tests.support.cluster.shell import OTTLA
 from tests.support.security import stranger
 from tests.support.security.node_calls import (

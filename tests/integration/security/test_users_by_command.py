@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from ottla.client import Admin, AuthenticationError, Consumer, Producer, Security
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.broker.node_settings import CLUSTER_ID
 from tests.support.cluster.shell import OTTLA
 from tests.support.security.certificates import Authority

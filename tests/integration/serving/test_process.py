@@ -11,7 +11,7 @@ from urllib.request import urlopen
 import pytest
 
 from ottla.client import Admin, Producer
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.cluster.shell import Terminal, User, wait_gone
 from tests.support.waiting import wait_until
 

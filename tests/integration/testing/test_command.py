@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from ottla.client import Admin
-from ottla.local.ports import port_is_free
+from ottla.tools.local.ports import port_is_free
 from tests.support.waiting import wait_until
 
 COMMAND = [str(Path(sys.executable).with_name("ottla")), "test-cluster", "--json", "-n", "1"]

@@ -15,8 +15,8 @@ from confluent_kafka.cimpl import NewTopic
 from ottla.client import Admin
 from ottla.client.model import PartitionDescription
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.local.health import active_controller
 from ottla.testing import Cluster, ErrorCode
+from ottla.tools.local.health import active_controller
 from tests.support.cluster.ledger import (
     PATIENT_PRODUCER,
     Ledger,

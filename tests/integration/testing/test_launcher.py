@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from ottla.core.errors import OttlaError
-from ottla.local.launcher import shared_launcher
 from ottla.testing import Cluster
+from ottla.tools.local.launcher import shared_launcher
 from tests.support.cluster.shell import wait_gone
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has a launcher")
@@ -74,6 +74,6 @@ def test_a_node_reports_its_wrong_setting() -> None:
 
 def test_a_server_that_cannot_be_imported_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
     broken = [sys.executable, "-c", "import asyncio, a_missing_library"]
-    monkeypatch.setattr("ottla.local.processes.server_command", lambda: broken)
+    monkeypatch.setattr("ottla.tools.local.processes.server_command", lambda: broken)
     with pytest.raises(OttlaError, match="a_missing_library"), Cluster(brokers=1):
         pass

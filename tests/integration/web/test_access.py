@@ -9,10 +9,10 @@ import pytest
 
 from ottla.client import Admin
 from ottla.core.acls import Operation
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import ClusterPlan, plan_on_ports
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import ClusterPlan, plan_on_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.broker.node_settings import CLUSTER_ID
 from tests.support.http import web
 from tests.support.http.web import events, log_in, ok, problem, text_of, token_of

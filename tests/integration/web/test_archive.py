@@ -6,9 +6,9 @@ import time
 from prometheus_client.parser import text_string_to_metric_families
 
 from ottla.client import Admin, Producer
-from ottla.local.doctor import diagnose
-from ottla.local.health import observe_for_doctor
 from ottla.testing import Cluster
+from ottla.tools.local.doctor import diagnose
+from ottla.tools.local.health import observe_for_doctor
 from tests.support.http import web
 from tests.support.http.web import text_of
 from tests.support.waiting import wait_until

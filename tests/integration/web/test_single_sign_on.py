@@ -8,8 +8,8 @@ import pytest
 
 from ottla.client import Admin, Security
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
-from ottla.local.health import brokers_seen
 from ottla.testing import Cluster
+from ottla.tools.local.health import brokers_seen
 from tests.support.http import web
 from tests.support.http.web import ok, problem, text_of, token_of
 from tests.support.security.identity_provider import AUDIENCE, ISSUER

@@ -8,8 +8,8 @@ from datetime import timedelta
 from broker.node.recovery.metadata_copy import read_copy
 from controller.quorum.journal import Journal
 from ottla.client import Admin, Consumer, Producer
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.ports import free_ports
 from storage.vfs import OsVfs
 from tests.support.cluster.operating import documented, log_directory, ottla, read, reported
 from tests.support.cluster.shell import BIN

@@ -14,9 +14,9 @@ import pytest
 from ottla.client import Admin, Consumer, Producer
 from ottla.client.model import OffsetSpec
 from ottla.core.backup import RestoreRequest
-from ottla.local import processes
-from ottla.local.cluster import LocalCluster
 from ottla.testing import Cluster
+from ottla.tools.local import processes
+from ottla.tools.local.cluster import LocalCluster
 from tests.support.waiting import wait_until
 
 LAG = {"ottla.archive.lag.max.ms": 500}
@@ -64,7 +64,7 @@ def test_a_node_without_an_archive_imports_nothing_of_it(monkeypatch):
     python, *arguments = processes.server_command()
     monkeypatch.setattr(processes, "server_command", lambda: [python, "-Ximporttime", *arguments])
     monkeypatch.setattr(LocalCluster, "start_all", start_unforked)
-    monkeypatch.setattr("ottla.local.cluster.start_node", processes.start_node)
+    monkeypatch.setattr("ottla.tools.local.cluster.start_node", processes.start_node)
     with Cluster(1) as cluster:
         topic = cluster.fresh_topic(partitions=1)
         send(cluster, topic, [(None, b"value")])

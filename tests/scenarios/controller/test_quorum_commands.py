@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any
 
 from ottla.client.admin import Admin
-from ottla.local.health import observe_for_doctor
-from ottla.local.plan import to_toml
 from ottla.testing import Cluster
+from ottla.tools.local.health import observe_for_doctor
+from ottla.tools.local.plan import to_toml
 from tests.support.cluster.shell import OTTLA
 from tests.support.waiting import wait_until
 

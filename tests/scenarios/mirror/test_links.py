@@ -11,7 +11,7 @@ import pytest
 
 from ottla.core.errors import ProtocolError
 from ottla.core.mirror import STOPPED, LinkRequest, SourceSecurity
-from ottla.local import processes
+from ottla.tools.local import processes
 from tests.support.mirror.pair import Pair, Side, two_clusters
 from tests.support.waiting import SECONDS_MAX, wait_until
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from broker.common.settings import toml_text
 from broker.server.settings.kafka.report import report
 from ottla.client.admin import Admin
-from ottla.local.ports import claim_ports, free_ports
+from ottla.tools.local.ports import claim_ports, free_ports
 from tests.support.cluster.services import Services
 
 ROLES = {1: "controller", 2: "broker,controller", 3: "broker,controller", 4: "broker"}

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.local.processes import process_started
+from ottla.tools.local.processes import process_started
 from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.cluster.shell import Terminal, User, first_port, wait_gone
 

@@ -6,8 +6,8 @@ import pytest
 
 from ottla.client import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
-from ottla.local.readiness import problems_at
 from ottla.testing import Cluster
+from ottla.tools.local.readiness import problems_at
 from tests.support.cluster.operating import (
     documented,
     log_directory,

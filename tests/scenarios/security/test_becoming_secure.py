@@ -15,8 +15,8 @@ import confluent_kafka
 from ottla.client import Admin, Security
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import OttlaError
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import ClusterPlan, plan_ports
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import ClusterPlan, plan_ports
 from tests.support.cluster.shell import OTTLA, first_port
 from tests.support.cluster.topics import create_topic
 from tests.support.waiting import attempts

@@ -24,7 +24,7 @@ import yaml
 
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.paths import ROOT
 from tests.support.waiting import attempts
 

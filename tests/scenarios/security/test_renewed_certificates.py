@@ -16,9 +16,9 @@ from typing import Any
 import confluent_kafka
 
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import ClusterPlan, plan_ports
 from ottla.testing import Cluster
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import ClusterPlan, plan_ports
 from tests.support.cluster.shell import first_port
 from tests.support.cluster.topics import create_topic
 from tests.support.security.certificates import Authority, Signed

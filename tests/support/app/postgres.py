@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 
 
 def _pg_ctl() -> str:

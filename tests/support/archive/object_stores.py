@@ -26,7 +26,7 @@ import pytest
 from obstore.exceptions import BaseError
 from obstore.store import S3Store
 
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.paths import ROOT
 from tests.support.waiting import attempts
 

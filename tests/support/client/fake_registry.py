@@ -1,7 +1,7 @@
 """Schemas for a `Decoder`, without a cluster."""
 
 from ottla.schemas.state import RegistryState, Version
-from ottla.search.schemas import SchemaSource
+from ottla.tools.search.schemas import SchemaSource
 
 
 def guid(number):

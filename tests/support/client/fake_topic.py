@@ -1,4 +1,4 @@
-"""A topic in memory for `ottla.search`, and a registry's schemas without a cluster."""
+"""A topic in memory for `ottla.tools.search`, and a registry's schemas without a cluster."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from ottla.protocol.messages.fetch_response import PartitionData
 from ottla.record.batch import read_header
 from ottla.record.build import BatchBuilder
 from ottla.record.compression import Compression
-from ottla.search import Decoder, Scan, Schemas, TopicLog
+from ottla.tools.search import Decoder, Scan, Schemas, TopicLog
 
 
 def record(value=None, key=None, headers=(), *, partition=0, offset=0, timestamp=0):

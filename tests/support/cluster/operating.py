@@ -10,8 +10,8 @@ import urllib.request
 
 from ottla.client import Admin, Consumer, Producer
 from ottla.client.model import OffsetSpec
-from ottla.local.ports import free_ports
-from ottla.local.readiness import problems_at
+from ottla.tools.local.ports import free_ports
+from ottla.tools.local.readiness import problems_at
 from tests.support.cluster.shell import BIN
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until

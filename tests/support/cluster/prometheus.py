@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.paths import ROOT
 from tests.support.waiting import attempts
 

@@ -13,7 +13,7 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from ottla.local.plan import ClusterPlan, plan_ports, to_toml
+from ottla.tools.local.plan import ClusterPlan, plan_ports, to_toml
 from tests.support.cluster.shell import INSTALLED, User, first_port
 from tests.support.waiting import SECONDS_MAX, wait_until
 

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ottla.local.plan import plan_ports
-from ottla.local.ports import claim_ports
-from ottla.local.processes import process_started
+from ottla.tools.local.plan import plan_ports
+from ottla.tools.local.ports import claim_ports
+from ottla.tools.local.processes import process_started
 from tests.support.plugins.fork_server import FOLDER_VARIABLE
 from tests.support.waiting import attempts, wait_until
 

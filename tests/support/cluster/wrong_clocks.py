@@ -3,8 +3,8 @@
 import sys
 from unittest.mock import patch
 
-from ottla.local import processes
 from ottla.testing import Cluster
+from ottla.tools.local import processes
 
 YEAR_SECONDS = 365 * 86_400
 _LINK = "clock-shift"

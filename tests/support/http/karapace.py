@@ -7,7 +7,7 @@ import subprocess
 import httpx2
 import pytest
 
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.conformance.frameworks import installation
 from tests.support.http import web
 from tests.support.waiting import wait_until

@@ -15,8 +15,8 @@ from ottla.client import Admin, Producer, ShareConsumer, TransactionalProducer
 from ottla.client.quotas import QuotaEntity
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.dead_letters.headers import dead_letter_headers
-from ottla.search.schemas import schema_key
 from ottla.testing import Cluster
+from ottla.tools.search.schemas import schema_key
 from tests.support.waiting import wait_until
 
 PAYMENT = {

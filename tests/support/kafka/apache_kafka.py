@@ -15,7 +15,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.paths import ROOT
 from tests.support.waiting import attempts
 

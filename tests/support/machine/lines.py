@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import Self
 
-from ottla.local.plan import SettingValue
-from ottla.local.ports import claim_ports
+from ottla.tools.local.plan import SettingValue
+from ottla.tools.local.ports import claim_ports
 
 
 class Lines:

@@ -16,8 +16,8 @@ from unittest.mock import patch
 import pytest
 
 from ottla.core.operating_system import inherited_by_fork
-from ottla.local import processes
-from ottla.local.launcher import shared_launcher
+from ottla.tools.local import processes
+from ottla.tools.local.launcher import shared_launcher
 from tests.support.plugins import fork_server
 
 CHEAP_FOLDERS = ("browser", "chaos", "integration", "load", "object_stores", "scenarios")
@@ -89,7 +89,7 @@ def _forked_restarts(request: pytest.FixtureRequest) -> Iterator[None]:
     if not _is_in(request, CHEAP_FOLDERS):
         yield
         return
-    with patch("ottla.local.cluster.start_node", _fork_node):
+    with patch("ottla.tools.local.cluster.start_node", _fork_node):
         yield
 
 

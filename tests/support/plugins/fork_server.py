@@ -89,7 +89,7 @@ def _accept(listener: socket.socket) -> socket.socket:
 def _import_all() -> None:
     gc.disable()
     os.environ["GRPC_VERBOSITY"] = "NONE"  # as `ottla-server` does before it imports gRPC
-    for name in ("ottla.cli", "ottla.client", "ottla.local"):
+    for name in ("ottla.cli", "ottla.client", "ottla.tools.local"):
         for module in pkgutil.iter_modules(import_module(name).__path__, f"{name}."):
             import_module(module.name)
     for name in _LIBRARIES:
@@ -142,7 +142,7 @@ def _run(connection: socket.socket, folder: str) -> None:
     fcntl.fcntl(connection, fcntl.F_SETFL, os.O_ASYNC)
     os.register_at_fork(after_in_child=connection.close)
     connection.send(b"%d" % os.getpid())
-    import_module("ottla.local.processes").server_command = lambda: [f"{folder}/ottla-server"]
+    import_module("ottla.tools.local.processes").server_command = lambda: [f"{folder}/ottla-server"]
     is_server = arguments[0].endswith("-server")
     import_module("ottla_server" if is_server else "ottla.cli.main").main()
 

@@ -14,8 +14,8 @@ import pytest
 from controller.channels import CHANNEL_OPTIONS
 from ottla.client.admin import Admin
 from ottla.core.errors import OttlaError
-from ottla.local.cluster import LocalCluster
 from ottla.testing import Cluster
+from ottla.tools.local.cluster import LocalCluster
 from tests.support.security.company import Company
 from tests.support.waiting import SECONDS_MAX
 

@@ -17,10 +17,10 @@ from confluent_kafka.admin import (
 )
 
 from ottla.client.admin import Admin
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.broker.node_settings import CLUSTER_ID
 from tests.support.security.certificates import Authority
 from tests.support.security.identity_provider import AUDIENCE, ISSUER, IdentityProvider

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from broker.api.security.settings import STANDARD_AUTHORIZER
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports
-from ottla.local.ports import free_ports
 from ottla.testing import Cluster
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.broker.node_settings import CLUSTER_ID
 from tests.support.security.certificates import Authority
 

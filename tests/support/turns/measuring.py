@@ -22,8 +22,8 @@ from broker.api.audit.audit import Audit
 from broker.api.handlers import handlers
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Listener, Server
+from ottla.core.slicing import GC_THRESHOLDS
 from ottla.protocol.api import ApiKey, api_spec, request_header_version, response_header_version
-from storage.time_slicing import GC_THRESHOLDS
 
 Case = Callable[["Meter"], Coroutine[Any, Any, None]]
 CASES: dict[Case, tuple[ApiKey, ...]] = {}

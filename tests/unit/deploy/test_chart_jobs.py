@@ -13,7 +13,7 @@ from ottla_server.kubernetes.certificates import issue
 from ottla_server.kubernetes.prepare import prepare
 from ottla_server.kubernetes.release import Release
 
-from ottla.certificates.signing import names_of
+from ottla.core.certificates.signing import names_of
 from ottla.core.errors import ConfigError, OttlaError
 from tests.support.cluster.kubernetes import FakeApi
 

@@ -33,9 +33,15 @@ def test_a_renamed_class_is_the_same_class_under_its_old_name():
     assert engine.lane.Lane is engine.partition_queue.PartitionQueue
 
 
-def test_a_module_that_never_existed_is_not_found():
-    with pytest.raises(ModuleNotFoundError, match="No module named 'ottla.core.nothing'"):
-        import_module("ottla.core.nothing")
+def test_a_class_of_a_moved_package_is_the_same_class_at_its_old_place():
+    old, new = import_module("ottla.local.cluster"), import_module("ottla.tools.local.cluster")
+    assert old.LocalCluster is new.LocalCluster
+
+
+@pytest.mark.parametrize("name", ["ottla.core.nothing", "ottla.local.nothing"])
+def test_a_module_that_never_existed_is_not_found(name):
+    with pytest.raises(ModuleNotFoundError, match=f"No module named '{name}'"):
+        import_module(name)
 
 
 @pytest.mark.process
@@ -49,7 +55,7 @@ def test_current_modules_do_not_load_the_table():
 
 def test_without_the_server_only_its_own_modules_are_missing(monkeypatch):
     of_server = {old for old, new in MODULES.items() if not new.startswith("ottla.")}
-    assert of_server == {"core.settings", "core.slicing", "core.tasks"}
+    assert of_server == {"core.settings", "core.tasks"}
     monkeypatch.setitem(sys.modules, "ottla_server", None)
     monkeypatch.delitem(sys.modules, "ottla.core.tasks", raising=False)
     with pytest.raises(ModuleNotFoundError, match=r"pip install 'ottla\[server\]'"):

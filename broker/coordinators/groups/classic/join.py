@@ -25,7 +25,7 @@ from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 PENDING_MAX = 10_000
 """The limit for ids of one group that were sent out but have not joined.

@@ -20,7 +20,7 @@ from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 def decide_sync(

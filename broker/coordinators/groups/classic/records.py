@@ -10,9 +10,9 @@ from typing import Final
 
 from broker.coordinators.groups.stored import GroupPart
 from broker.coordinators.runtime.machine import VERSION, read_version
+from ottla.core.slicing import paced
 from ottla.protocol.messages.group_metadata_key import GroupMetadataKey
 from ottla.protocol.messages.group_metadata_value import GroupMetadataValue, MemberMetadata
-from storage.time_slicing import paced
 
 CLASSIC: Final = "classic"
 GENERATION_MAX = 2**31 - 1

@@ -14,7 +14,7 @@ from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.records import TopicPartitions
 from broker.coordinators.runtime.partitions import by_topic, in_order
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 UNIFORM: Final = "uniform"
 RANGE: Final = "range"

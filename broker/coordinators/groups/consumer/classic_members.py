@@ -35,7 +35,7 @@ from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 PENDING_MAX: Final = 10_000
 

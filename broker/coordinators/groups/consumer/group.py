@@ -25,7 +25,7 @@ from broker.coordinators.groups.modern.records import (
 from broker.coordinators.groups.requests import CommitRequest
 from broker.coordinators.runtime.deadlines import earlier
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 class ConsumerGroupState(Enum):

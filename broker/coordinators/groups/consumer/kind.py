@@ -40,7 +40,7 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 class ConsumerKind(GroupKind[ConsumerGroup]):

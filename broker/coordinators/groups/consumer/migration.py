@@ -36,7 +36,7 @@ from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 def check_upgrade(group: ClassicGroup, settings: GroupSettings) -> None:

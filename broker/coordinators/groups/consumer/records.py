@@ -26,6 +26,7 @@ from broker.coordinators.groups.modern.records import (
 from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import paced
 from ottla.protocol.messages.consumer_group_current_member_assignment_key import (
     ConsumerGroupCurrentMemberAssignmentKey,
 )
@@ -62,7 +63,6 @@ from ottla.protocol.messages.consumer_group_target_assignment_metadata_key impor
 from ottla.protocol.messages.consumer_group_target_assignment_metadata_value import (
     ConsumerGroupTargetAssignmentMetadataValue,
 )
-from storage.time_slicing import paced
 
 CONSUMER: Final = "consumer"
 

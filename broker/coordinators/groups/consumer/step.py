@@ -40,7 +40,7 @@ from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Turn
 from controller.expressions import compile_expression
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import paced, paced_sorted
+from ottla.core.slicing import paced, paced_sorted
 
 REGEX_LENGTH_MAX: Final = 4_096
 

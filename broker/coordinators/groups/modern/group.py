@@ -19,7 +19,7 @@ from broker.coordinators.groups.modern.records import (
     TargetRecord,
     UnitT,
 )
-from storage.time_slicing import FREE_STEPS, paced, pause
+from ottla.core.slicing import FREE_STEPS, paced, pause
 
 JOIN_EPOCH: Final = 0
 LEAVE_EPOCH: Final = -1

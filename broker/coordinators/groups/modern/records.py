@@ -16,7 +16,7 @@ from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
 from broker.coordinators.groups.stored import GroupPart
 from broker.coordinators.runtime.machine import VERSION, read_version
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 TopicPartitions: TypeAlias = frozenset[tuple[Uuid, int]]
 NOTHING: Final[TopicPartitions] = frozenset()

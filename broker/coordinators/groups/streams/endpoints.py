@@ -27,7 +27,7 @@ from broker.coordinators.groups.streams.topology import (
     by_subtopology,
 )
 from ottla.core.config_spec import INT_MAX
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 class EndpointRow(NamedTuple):

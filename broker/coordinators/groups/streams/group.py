@@ -27,7 +27,7 @@ from broker.coordinators.groups.streams.records import (
 )
 from broker.coordinators.groups.streams.topology import TaskCopy, TaskOffsets, Topology
 from ottla.core.identifiers import Uuid
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 NO_TOPOLOGY: Final = Topology(0, ())
 

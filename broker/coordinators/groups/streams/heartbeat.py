@@ -34,7 +34,7 @@ from broker.coordinators.groups.streams.topology import Task, Topology
 from broker.coordinators.groups.streams_settings import StreamsRules
 from broker.coordinators.runtime.machine import Turn
 from ottla.core.config_spec import shown
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 def decide_heartbeat(

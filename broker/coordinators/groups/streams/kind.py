@@ -23,7 +23,7 @@ from broker.coordinators.groups.streams.requests import (
 )
 from broker.coordinators.groups.streams_settings import StreamsRules
 from broker.coordinators.runtime.machine import Ticket, Turn
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 class StreamsKind(GroupKind[StreamsGroup]):

@@ -14,7 +14,7 @@ from broker.coordinators.groups.modern.records import MemberState
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.records import CurrentTasks
 from broker.coordinators.groups.streams.topology import ACTIVE, NO_TASKS, STANDBY, TaskCopy, Tasks
-from storage.time_slicing import paced
+from ottla.core.slicing import paced
 
 
 def next_tasks(

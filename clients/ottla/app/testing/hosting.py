@@ -24,7 +24,7 @@ from ottla.app.testing.portals import portals_to
 from ottla.app.testing.run import Run
 from ottla.app.testing.topics import Topics
 from ottla.core.errors import OttlaError
-from ottla.local.control import EXEMPT_CLIENT_ID
+from ottla.tools.local.control import EXEMPT_CLIENT_ID
 
 if TYPE_CHECKING:
     from ottla.testing import Cluster

@@ -17,7 +17,7 @@ from ottla.client.model import NewTopic, OffsetSpec
 from ottla.client.offsets import TopicPartition
 from ottla.client.options import ClientOptions
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.local.control import EXEMPT_CLIENT_ID
+from ottla.tools.local.control import EXEMPT_CLIENT_ID
 
 if TYPE_CHECKING:
     from ottla.testing import Cluster

@@ -16,8 +16,8 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 
-from ottla.certificates import signing
-from ottla.certificates.signing import Authority
+from ottla.core.certificates import signing
+from ottla.core.certificates.signing import Authority
 from ottla.core.errors import ConfigError
 from ottla_server.kubernetes.api import Api
 from ottla_server.kubernetes.release import Release

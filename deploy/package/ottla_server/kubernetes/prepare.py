@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
-from ottla.apply.losses import Layers, loss
-from ottla.apply.model import BrokerDefaults
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.identifiers import random_uuid, uuid_text
+from ottla.tools.apply.losses import Layers, loss
+from ottla.tools.apply.model import BrokerDefaults
 from ottla_server import add_to_path
 from ottla_server.kubernetes.api import Api
 from ottla_server.kubernetes.certificates import issue

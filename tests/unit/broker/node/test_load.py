@@ -15,7 +15,7 @@ from broker.http.metrics.families import Registry
 from broker.http.metrics.load import load_families
 from broker.node.load import NAMED_MAX, CpuReader, LoadWatch, Reading
 from ottla.core.load import BrokerLoad, ClientLoad
-from ottla.local.doctor import ClusterFacts, diagnose
+from ottla.tools.local.doctor import ClusterFacts, diagnose
 
 HOSTILE = '"} 1\n\x1b[2J\\[red]\u202e'
 CLIENTS = (ClientLoad("alice", HOSTILE, 0.5), ClientLoad("ANONYMOUS", "shop", 0.25))

@@ -6,7 +6,7 @@ import pytest
 
 from broker.web.console.columns import offered_columns, parse_columns
 from broker.web.console.rows import Rows
-from ottla.search import Filter
+from ottla.tools.search import Filter
 from tests.support.client.fake_topic import decoder, record
 
 LONG = "İx" * 2_000

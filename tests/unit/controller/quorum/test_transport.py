@@ -13,7 +13,7 @@ from controller.quorum.messages import Identity, Message
 from controller.quorum.timings import Timings
 from controller.quorum.transport import Transport
 from ottla.core.addresses import Address
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.waiting import SECONDS_MAX
 
 IDENTITY = Identity("cluster", 1, b"a" * 16, 1)

@@ -10,8 +10,8 @@ import pytest
 from cryptography import x509
 
 from broker.common.revocation import read_list
-from ottla.certificates.folder import CertificateFolder
-from ottla.certificates.issuing import revoke
+from ottla.core.certificates.folder import CertificateFolder
+from ottla.core.certificates.issuing import revoke
 from ottla.core.errors import ConfigError
 from tests.support.client.command_line import CommandLine
 

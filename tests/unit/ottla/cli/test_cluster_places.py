@@ -7,7 +7,7 @@ import typer
 
 from ottla.cli.cluster_places import latest_sizes, parse_ids, places_of, plan_for
 from ottla.core.errors import ConfigError
-from ottla.reassignment.planner import Wishes
+from ottla.core.reassignment.planner import Wishes
 from tests.support.client.moving_cluster import MovingCluster
 
 

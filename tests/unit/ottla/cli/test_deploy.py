@@ -13,14 +13,14 @@ from cryptography import x509
 
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
-from ottla.certificates.folder import CertificateFolder
-from ottla.certificates.signing import names_of
 from ottla.client.target import named_cluster
+from ottla.core.certificates.folder import CertificateFolder
+from ottla.core.certificates.signing import names_of
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.deploy import cluster_folder, preflight, service
-from ottla.deploy.machine_folder import MachineFolder
-from ottla.deploy.plan import Plan
-from ottla.deploy.variables import parse_variables
+from ottla.tools.deploy import cluster_folder, preflight, service
+from ottla.tools.deploy.machine_folder import MachineFolder
+from ottla.tools.deploy.plan import Plan
+from ottla.tools.deploy.variables import parse_variables
 
 CLUSTER = Path("ottla-cluster")
 INIT = "init a.test b.test c.test"

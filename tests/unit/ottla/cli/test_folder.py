@@ -8,8 +8,8 @@ import pytest
 
 from ottla.cli.folder import chosen_cluster, existing_cluster, running_bootstrap
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.local.cluster import LocalCluster
-from ottla.local.plan import ClusterPlan, plan_ports
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.plan import ClusterPlan, plan_ports
 
 
 def test_a_folder_without_a_cluster_is_named_with_the_remedy(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from ottla.cli.move_throttle import MoveThrottle
 from ottla.client.configs import ResourceKind
-from ottla.reassignment.progress import Copying
+from ottla.core.reassignment.progress import Copying
 from tests.support.client.moving_cluster import MovingCluster
 
 LEADER_RATE = "leader.replication.throttled.rate"

@@ -11,7 +11,7 @@ from ottla.cli import moving
 from ottla.cli.moving import carry_out
 from ottla.client.configs import ResourceKind
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.reassignment.plan_file import Targets
+from ottla.core.reassignment.plan_file import Targets
 from tests.support.client.moving_cluster import MovingCluster
 
 TARGETS: Targets = {("t", 0): (2, 3, 4), ("t", 1): (3, 4, 1)}

@@ -11,8 +11,8 @@ import pytest
 from ottla.cli import common, moving
 from ottla.cli.move_throttle import MoveThrottle
 from ottla.cli.reassign import ids_text, plan_json, show_plan
-from ottla.reassignment.planner import Change
-from ottla.reassignment.progress import Copying
+from ottla.core.reassignment.planner import Change
+from ottla.core.reassignment.progress import Copying
 from tests.support.client.command_line import CommandLine
 from tests.support.client.moving_cluster import MovingCluster
 

@@ -14,8 +14,8 @@ from ottla.cli.status_view import (
     status_view,
 )
 from ottla.client.model import PartitionDescription, TopicDescription
-from ottla.local.doctor import AddressFacts, ClusterFacts, Finding, PartitionFacts
-from ottla.local.health import BrokerRow, ClusterStatus
+from ottla.tools.local.doctor import AddressFacts, ClusterFacts, Finding, PartitionFacts
+from ottla.tools.local.health import BrokerRow, ClusterStatus
 
 ID = bytes(16)
 

@@ -14,10 +14,10 @@ from broker.api.handlers.spec import CloseConnection
 from broker.api.network.framing import TURN_BYTES
 from broker.api.quotas.table import Client, QuotaKind
 from broker.common.direct_future import DirectFuture
+from ottla.core.slicing import TURN_MS
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
 from ottla.protocol.messages.heartbeat_response import HeartbeatResponse
-from storage.time_slicing import TURN_MS
 from tests.support.waiting import async_wait_until
 from tests.unit.broker.api.network.connection_fakes import FakeQuotas, Fixture
 

@@ -12,6 +12,7 @@ import pytest
 from broker.api.network import transfer
 from broker.api.network.transfer import Outbox, read_cached
 from ottla.core.clock import ManualClock
+from ottla.core.slicing import Work
 from ottla.record.batch import patch_offset_and_epoch
 from ottla.record.build import build_batch
 from storage import checking
@@ -20,7 +21,6 @@ from storage.errors import DamagedBatch
 from storage.memory import budget
 from storage.pace import readers
 from storage.slices import FRESH_MS, LogSlice
-from storage.time_slicing import Work
 from storage.vfs import OpenMode, OsVfs
 from tests.support.in_loop import in_loop
 from tests.support.storage.page_cache import FakePageCache

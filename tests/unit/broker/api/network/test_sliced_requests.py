@@ -19,12 +19,12 @@ from broker.api.quotas.table import QuotaKind
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.authorizer import AllowAll
 from broker.common.measures import ErrorCounts
+from ottla.core import slicing as time_slicing
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 from ottla.protocol.messages.metadata_response import MetadataResponse, MetadataResponseTopic
-from storage import time_slicing
-from storage.time_slicing import paced
 from tests.support.broker.authorizer import Refusing
 from tests.support.in_loop import in_loop, turns
 from tests.support.turns.measuring import Response, frame_of

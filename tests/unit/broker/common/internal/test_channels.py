@@ -14,7 +14,7 @@ import pytest
 from broker.common.internal import channels as module
 from broker.common.internal.channels import InternalChannels
 from broker.common.internal.server import GrpcServer
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from tests.support.in_loop import in_loop
 
 

@@ -11,7 +11,7 @@ from broker.coordinators.groups.requests import CommitRequest, FetchRequest, Hea
 from broker.coordinators.runtime.machine import Turn
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.time_slicing import FREE_STEPS, pause
+from ottla.core.slicing import FREE_STEPS, pause
 from tests.support.coordinators.group_cluster import GroupCluster, code_of, index_of
 from tests.support.coordinators.group_driver import GROUP, join_request, offset
 from tests.support.coordinators.group_handlers import ready_cluster

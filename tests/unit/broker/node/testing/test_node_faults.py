@@ -15,7 +15,7 @@ from broker.node.testing.network import install, partitions
 from controller.fencing import refuses, responds
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ConfigError
-from ottla.local.ports import free_ports
+from ottla.tools.local.ports import free_ports
 from storage.vfs import OpenMode
 from tests.support.in_loop import in_loop
 

@@ -17,7 +17,6 @@ from broker.api.network.dispatch import Dispatcher
 from broker.api.security.session import Session
 from broker.node.testing.request_faults import Delay, RequestFaults
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.local.control import HitCounter
 from ottla.protocol.api import (
     API_SPECS,
     ApiKey,
@@ -27,6 +26,7 @@ from ottla.protocol.api import (
 )
 from ottla.protocol.generation.schema import MessageSchema, Structure
 from ottla.record.build import build_batch
+from ottla.tools.local.control import HitCounter
 from tests.property.protocol_trees import SCHEMAS, build, project
 from tests.support.broker.error_codes import error_codes
 from tests.support.broker.fake_broker import FakeBroker

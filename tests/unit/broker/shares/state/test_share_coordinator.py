@@ -14,8 +14,8 @@ from controller.state import (
     TopicRemoved,
     Undeletion,
 )
+from ottla.core import slicing as time_slicing
 from ottla.core.errors import ProtocolError
-from storage import time_slicing
 from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop, turns
 from tests.support.shares.share_brokers import ShareBroker, id_of, share_brokers, topic_records

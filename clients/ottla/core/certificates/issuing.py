@@ -1,0 +1,252 @@
+"""Creates, renews, revokes and lists the certificates in a folder."""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import StrEnum
+from typing import Final
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+
+from ottla.core.certificates.folder import CertificateFolder
+from ottla.core.certificates.names import CLIENT_AUTHORITY, NODE_AUTHORITY, NodeNames, identity
+from ottla.core.certificates.signing import (
+    client_certificate,
+    names_of,
+    new_authority,
+    node_certificate,
+    renewed,
+    renewed_authority,
+    revocation_list,
+)
+from ottla.core.errors import ConfigError
+
+
+class Kind(StrEnum):
+    """What a certificate is for."""
+
+    AUTHORITY = "authority"
+    NODE = "node"
+    CLIENT = "client"
+
+
+_AUTHORITIES: Final = {Kind.NODE: NODE_AUTHORITY, Kind.CLIENT: CLIENT_AUTHORITY}
+"""What an authority signs, and the name of its files."""
+_COMMON_NAMES: Final = {Kind.NODE: "Ottla nodes", Kind.CLIENT: "Ottla clients"}
+
+
+@dataclass(frozen=True, slots=True)
+class Issued:
+    """One certificate in the folder."""
+
+    name: str
+    kind: Kind
+    names: tuple[str, ...]
+    """The DNS names and IP addresses for which it is valid."""
+    expires: datetime
+
+
+def create(
+    folder: CertificateFolder,
+    nodes: Sequence[NodeNames],
+    clients: Sequence[str],
+    now: datetime,
+    *,
+    valid: timedelta,
+    authority_valid: timedelta,
+) -> list[str]:
+    """Create certificates, and the authorities if there are none. Return the names of new files.
+
+    Nothing is written if `would_create` raises an error.
+    """
+    with folder.locked(create=True):
+        created = would_create(folder, nodes, clients)
+        authorities = {}
+        for kind, name in _AUTHORITIES.items():
+            authority = folder.authority(name)
+            if authority is None:
+                key = folder.key_or_new(name)
+                authority = new_authority(_COMMON_NAMES[kind], key, now, authority_valid)
+                folder.store(name, authority.certificate)
+            elif authority.certificate.not_valid_after_utc <= now:
+                raise ConfigError(
+                    f"{folder.file(name, 'pem')} has expired; 'ottla certs renew' renews it"
+                )
+            authorities[kind] = authority
+        _write_lists(folder, {}, now)
+        for node in nodes:
+            authority = authorities[Kind.NODE]
+            key = folder.key_or_new(node.names[0])
+            certificate = node_certificate(
+                node.in_certificate, key.public_key(), authority, now, valid
+            )
+            folder.store(node.names[0], certificate, authority.certificate)
+        for client in clients:
+            authority = authorities[Kind.CLIENT]
+            key = folder.key_or_new(client)
+            certificate = client_certificate(client, key.public_key(), authority, now, valid)
+            folder.store(client, certificate, authority.certificate)
+        return created
+
+
+def would_create(
+    folder: CertificateFolder, nodes: Sequence[NodeNames], clients: Sequence[str]
+) -> list[str]:
+    """The names of the files that `create` would make.
+
+    ConfigError: a certificate exists already, or another node has the same `node.id`.
+    """
+    _check_new(folder, nodes, clients)
+    missing = [name for name in _AUTHORITIES.values() if folder.certificate(name) is None]
+    return [*missing, *(node.names[0] for node in nodes), *clients]
+
+
+def renew(
+    folder: CertificateFolder,
+    now: datetime,
+    *,
+    within: timedelta,
+    everyone: bool,
+    valid: timedelta,
+    authority_valid: timedelta,
+    execute: bool = True,
+) -> list[str]:
+    """Renew what expires within a time, and with `everyone` all nodes and clients.
+
+    Keys stay. Return the names of the changed files. Without `execute`, nothing is written.
+    """
+    with folder.locked():
+        done = []
+        for kind, authority_name in _AUTHORITIES.items():
+            authority = folder.authority(authority_name)
+            if authority is None:
+                raise _no_authority(folder)
+            if authority.certificate.not_valid_after_utc <= now + within:
+                authority = renewed_authority(authority, now, authority_valid)
+                if execute:
+                    folder.store(authority_name, authority.certificate)
+                done.append(authority_name)
+            for name, certificate in _issued(folder, kind).items():
+                if everyone or certificate.not_valid_after_utc <= now + within:
+                    certificate = renewed(certificate, authority, now, valid)
+                    if execute:
+                        folder.store(name, certificate, authority.certificate)
+                    done.append(name)
+        if execute and done:
+            _write_lists(folder, {}, now)
+        elif execute:
+            with contextlib.suppress(ConfigError):  # the folder may be read-only
+                folder.ignore_keys_in_git()
+        return done
+
+
+def revoke(
+    folder: CertificateFolder, names: Sequence[str], now: datetime, *, execute: bool = True
+) -> None:
+    """Revoke all certificates that these nodes and clients have had, and delete their files.
+
+    ConfigError: a name has no certificate. Without `execute`, nothing is written.
+    """
+    with folder.locked():
+        kinds = {one.name: one.kind for one in certificates(folder) if one.kind in _AUTHORITIES}
+        serials: dict[Kind, set[int]] = {}
+        for name in names:
+            if name not in kinds:
+                raise ConfigError(
+                    f"{folder.path} has no certificate of a node or client {name!r}; 'ottla certs "
+                    "list' shows the names"
+                )
+            serials.setdefault(kinds[name], set()).update(folder.serials(name))
+        if execute:
+            _write_lists(folder, serials, now)
+            for name in names:
+                folder.remove(name)
+
+
+def _write_lists(folder: CertificateFolder, added: Mapping[Kind, set[int]], now: datetime) -> None:
+    """Write the list of each authority: what it has revoked so far, and `added`."""
+    former, lists = folder.revocation_lists(), []
+    for kind, name in _AUTHORITIES.items():
+        authority = folder.authority(name)
+        if authority is None:
+            raise _no_authority(folder)
+        revoked, number = dict.fromkeys(sorted(added.get(kind, ())), now), 1
+        for one in former:
+            if one.is_signature_valid(authority.key.public_key()):
+                revoked |= {entry.serial_number: entry.revocation_date_utc for entry in one}
+                number += one.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number
+        lists.append(revocation_list(authority, revoked, number, now))
+    folder.store_revocation_lists(lists)
+
+
+def certificates(folder: CertificateFolder) -> list[Issued]:
+    """The authorities, the nodes and the clients. Certificates of other authorities are left
+    out."""
+    found = []
+    for kind, name in _AUTHORITIES.items():
+        authority = folder.certificate(name)
+        if authority is None:
+            raise _no_authority(folder)
+        found.append(_describe(name, Kind.AUTHORITY, authority))
+        found += [_describe(one, kind, issued) for one, issued in _issued(folder, kind).items()]
+    return sorted(found, key=lambda one: list(Kind).index(one.kind))
+
+
+def _describe(name: str, kind: Kind, certificate: x509.Certificate) -> Issued:
+    return Issued(name, kind, tuple(names_of(certificate)), certificate.not_valid_after_utc)
+
+
+def _issued(folder: CertificateFolder, kind: Kind) -> dict[str, x509.Certificate]:
+    """The certificates of nodes or of clients by name."""
+    authority = folder.certificate(_AUTHORITIES[kind])
+    found = {}
+    for name in folder.names():
+        certificate = folder.certificate(name)
+        if authority is None or certificate is None or name in _AUTHORITIES.values():
+            continue
+        with contextlib.suppress(ValueError, TypeError, InvalidSignature):
+            certificate.verify_directly_issued_by(authority)
+            found[name] = certificate
+    return found
+
+
+def _check_new(
+    folder: CertificateFolder, nodes: Sequence[NodeNames], clients: Sequence[str]
+) -> None:
+    """ConfigError: a certificate exists already, or another node has the same `node.id`."""
+    for name in (*(node.names[0] for node in nodes), *clients):
+        if folder.file(name, "pem").exists():
+            raise ConfigError(
+                f"{name} has a certificate already: 'ottla certs renew' renews it; to change its "
+                f"names, delete {folder.file(name, 'pem')} and create it again"
+            )
+    owners = {
+        alternative: name
+        for name, certificate in _issued(folder, Kind.NODE).items()
+        for alternative in names_of(certificate)
+    }
+    for node in nodes:
+        name = node.names[0]
+        owner = owners.setdefault(identity(node.node_id), name)
+        if owner != name:
+            replacement = (
+                f". If {name} replaces {owner}, first run 'ottla certs revoke {owner} --execute "
+                f"--out {shlex.quote(str(folder.path))}'"
+            )
+            raise ConfigError(
+                f"{owner} and {name} both have the node.id {node.node_id}; for a further node, "
+                f"write another id before the name, as in 101={name}"
+                + (replacement if folder.file(owner, "pem").exists() else "")
+            )
+
+
+def _no_authority(folder: CertificateFolder) -> ConfigError:
+    return ConfigError(
+        f"there is no authority in {folder.path}; 'ottla certs create' makes one, and --out names "
+        "another folder"
+    )

@@ -1,0 +1,175 @@
+"""Plans a reassignment: which brokers should have which replicas. Pure.
+
+The commands and the controller's healing both use `plan`. Its aims, in this order:
+
+1. No broker receives more than its free space.
+2. Each partition is spread over as many racks as possible.
+3. Each topic is spread evenly over the brokers, and so are its preferred leaders.
+4. Brokers have similar totals of replicas, bytes and leaders.
+
+Every plan first replaces the replicas on brokers that are left out. A drain ends there. A fill
+continues in filling.py, any other plan in balancing.py. The plan of a balanced cluster is empty.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from ottla.core.errors import ConfigError
+from ottla.core.reassignment.balancing import SWAPS_MAX as SWAPS_MAX
+from ottla.core.reassignment.balancing import UNEVEN_BYTES as UNEVEN_BYTES
+from ottla.core.reassignment.balancing import balance_leaders, balance_replicas
+from ottla.core.reassignment.filling import fill_leaders, fill_replicas
+from ottla.core.reassignment.layout import Broker as Broker
+from ottla.core.reassignment.layout import Layout, Planned
+from ottla.core.reassignment.layout import PartitionPlace as PartitionPlace
+from ottla.core.units import bytes_text
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """New replicas or a new preferred leader for one partition. The preferred leader comes
+    first."""
+
+    topic: str
+    index: int
+    before: tuple[int, ...]
+    after: tuple[int, ...]
+    size_bytes: int
+
+    @property
+    def added(self) -> tuple[int, ...]:
+        return tuple(broker for broker in self.after if broker not in self.before)
+
+    @property
+    def removed(self) -> tuple[int, ...]:
+        return tuple(broker for broker in self.before if broker not in self.after)
+
+    @property
+    def bytes_to_move(self) -> int:
+        return self.size_bytes * len(self.added)
+
+
+@dataclass(frozen=True, slots=True)
+class Wishes:
+    """What the user asks for in addition to balance."""
+
+    replication_factor: int | None = None
+    """None: each partition keeps its own."""
+    fill: frozenset[int] = field(default_factory=frozenset)
+    """Only these brokers get additional replicas. Empty: all brokers may."""
+    keep: bool = False
+    """Whether replicas on the remaining brokers stay where they are (drain)."""
+    level_bytes: bool = True
+    partial: bool = False
+    """Whether a replica stays where it is if no broker can receive it. Otherwise the plan fails."""
+
+
+def plan(
+    partitions: Sequence[PartitionPlace], brokers: Iterable[Broker], wishes: Wishes | None = None
+) -> list[Change]:
+    """The changes that spread `partitions` over `brokers`. Empty if no placement is better.
+
+    ConfigError: there are fewer brokers than replicas, or they lack the space.
+    """
+    wishes = wishes or Wishes()
+    layout = Layout(partitions, brokers)
+    for one in layout.partitions:
+        _place(layout, one, wishes)
+    is_limited = wishes.keep or bool(wishes.fill)
+    targets = sorted(wishes.fill.intersection(layout.receivers))
+    if not is_limited:
+        balance_replicas(layout, level_bytes=wishes.level_bytes)
+    elif targets and not wishes.keep:
+        fill_replicas(layout, targets)
+    _replace_leaders(layout)
+    if not is_limited:
+        balance_leaders(layout)
+    elif targets:
+        fill_leaders(layout, targets)
+    after = {one.place: _in_order(one) for one in layout.partitions}
+    return [
+        Change(place.topic, place.index, place.replicas, after[place], place.size_bytes)
+        for place in partitions
+        if after.get(place, place.replicas) != place.replicas
+    ]
+
+
+def changes_to(
+    partitions: Iterable[PartitionPlace], targets: Mapping[tuple[str, int], tuple[int, ...]]
+) -> list[Change]:
+    """The changes that `targets` would make. ConfigError: a partition does not exist."""
+    places = {(place.topic, place.index): place for place in partitions}
+    if missing := sorted(targets.keys() - places.keys()):
+        raise ConfigError(f"there is no partition {missing[0][0]}-{missing[0][1]}")
+    return [
+        Change(*key, places[key].replicas, target, places[key].size_bytes)
+        for key, target in sorted(targets.items())
+        if places[key].replicas != target
+    ]
+
+
+def _place(layout: Layout, one: Planned, wishes: Wishes) -> None:
+    """Give a partition its number of replicas, all on the brokers of the layout."""
+    place, total = one.place, layout.total
+    factor = wishes.replication_factor or len(place.replicas)
+    leaving = [broker for broker in place.replicas if broker not in layout.brokers]
+    for broker in leaving:
+        layout.remove(one, broker)
+
+    def load(broker: int) -> tuple[int, ...]:
+        held = total.bytes[broker] if place.size_bytes else 0
+        return one.topic.replicas[broker], held, total.replicas[broker], broker
+
+    while len(one.replicas) > factor:
+        layout.remove(
+            one, max(one.replicas, key=lambda b: (layout.in_rack(one, b), b != one.leader, load(b)))
+        )
+    while len(one.replicas) < factor:
+        others = {b: layout.in_rack(one, b) for b in layout.receivers if b not in one.replicas}
+        least = min(others.values(), default=0)
+        # A full disk never costs a rack: a later plan would move the replica back.
+        best = [broker for broker, count in others.items() if count == least]
+        if fitting := [broker for broker in best if layout.fits(one, broker)]:
+            layout.add(one, min(fitting, key=load))
+        elif wishes.partial and leaving:
+            leaving.sort(key=lambda broker: layout.in_rack(one, broker))
+            layout.add(one, leaving.pop(0))
+        elif best:
+            raise ConfigError(
+                f"{place.topic}-{place.index} needs {bytes_text(place.size_bytes)}, and the "
+                f"brokers that may receive it ({_ids(best)}) lack the space: free some, or add a "
+                "broker"
+            )
+        else:
+            raise ConfigError(
+                f"{place.topic}-{place.index} needs {factor} replicas, and only "
+                f"{len(layout.receivers)} brokers may have them ({_ids(layout.receivers)}): start "
+                "more brokers, name more of them, or ask for fewer replicas"
+            )
+
+
+def _replace_leaders(layout: Layout) -> None:
+    """Choose a preferred leader for each partition that has lost its own. A partition that moves
+    anyway also changes its leader if that makes its topic more even."""
+    total = layout.total.leaders
+    moved = [one for one in layout.partitions if one.replicas != {*one.place.replicas}]
+    orphans = [one for one in moved if one.leader not in one.replicas]
+    for one in orphans:
+        layout.set_leader(one, None)
+    for one in (*orphans, *moved):
+        leads = one.topic.leaders
+        *_, best = min((b not in layout.brokers, leads[b], total[b], b) for b in one.replicas)
+        if one.leader is None or leads[one.leader] - leads[best] >= 2:
+            layout.set_leader(one, best)
+
+
+def _in_order(one: Planned) -> tuple[int, ...]:
+    staying = [broker for broker in one.place.replicas if broker in one.replicas]
+    coming = sorted(one.replicas.difference(staying))
+    return tuple(sorted((*staying, *coming), key=lambda broker: broker != one.leader))
+
+
+def _ids(brokers: Iterable[int]) -> str:
+    return ", ".join(str(broker) for broker in sorted(brokers)) or "none"

@@ -1,0 +1,75 @@
+"""The settings that throttle a reassignment (KIP-73). Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from ottla.core.broker_configs import FOLLOWER_THROTTLED_RATE, LEADER_THROTTLED_RATE
+from ottla.core.config_spec import split_list
+from ottla.core.reassignment.progress import Copying
+from ottla.core.topic_configs import FOLLOWER_THROTTLED_REPLICAS, LEADER_THROTTLED_REPLICAS
+
+RATES: Final = (LEADER_THROTTLED_RATE.name, FOLLOWER_THROTTLED_RATE.name)
+"""Settings of brokers."""
+LISTS: Final = (LEADER_THROTTLED_REPLICAS, FOLLOWER_THROTTLED_REPLICAS)
+"""Settings of topics."""
+_EVERY: Final = "*"
+
+
+@dataclass(frozen=True, slots=True)
+class ListEntries:
+    """Entries ``partition:broker`` of one list of one topic."""
+
+    topic: str
+    name: str
+    entries: tuple[str, ...]
+
+
+def wanted_entries(copying: Iterable[Copying]) -> list[ListEntries]:
+    """The entries that Kafka's tool would set: brokers that have a partition send it, added ones
+    receive it."""
+    senders: dict[str, list[str]] = {}
+    takers: dict[str, list[str]] = {}
+    for one in copying:
+        if one.adding:
+            senders.setdefault(one.topic, []).extend(f"{one.index}:{b}" for b in one.others)
+            takers.setdefault(one.topic, []).extend(f"{one.index}:{b}" for b in one.adding)
+    return [
+        ListEntries(topic, name, tuple(by_topic[topic]))
+        for topic in takers
+        for name, by_topic in zip(LISTS, (senders, takers), strict=True)
+    ]
+
+
+def missing_entries(
+    wanted: Iterable[ListEntries], lists: Mapping[str, Mapping[str, str]]
+) -> list[ListEntries]:
+    """The entries of `wanted` that are not in the topics' `lists` yet. ``*`` includes every
+    entry."""
+    found = []
+    for one in wanted:
+        there = split_list(lists.get(one.topic, {}).get(one.name, ""))
+        entries = tuple(entry for entry in one.entries if entry not in there)
+        if entries and _EVERY not in there:
+            found.append(ListEntries(one.topic, one.name, entries))
+    return found
+
+
+def entries_of(
+    partitions: Collection[tuple[str, int]], lists: Mapping[str, Mapping[str, str]]
+) -> list[ListEntries]:
+    """The entries for these partitions in the topics' lists. They show that the reassignment of the
+    partitions is throttled. ``*`` does not show this, since it names no partition."""
+    found = []
+    for topic, by_name in lists.items():
+        for name in LISTS:
+            entries = tuple(
+                entry
+                for entry in split_list(by_name.get(name, ""))
+                if entry != _EVERY and (topic, int(entry.partition(":")[0])) in partitions
+            )
+            if entries:
+                found.append(ListEntries(topic, name, entries))
+    return found

@@ -1,0 +1,168 @@
+"""Plans for a real cluster, lets the cluster validate the plan, and executes it."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import Final, assert_never
+
+from ottla.client.admin import Admin
+from ottla.client.configs import ConfigChange, ConfigOperation
+from ottla.client.model import NewTopic
+from ottla.client.quotas import QuotaEntity
+from ottla.core.acls import Acl, AclFilter
+from ottla.core.errors import OttlaError
+from ottla.core.scram import ITERATIONS
+from ottla.schemas.client import RegistryClient
+from ottla.tools.apply import plan as steps
+from ottla.tools.apply import subjects
+from ottla.tools.apply.model import Declaration
+from ottla.tools.apply.observer import forbidden_sections, observe
+from ottla.tools.apply.plan import Consent, Plan, Step, changed_keys
+from ottla.tools.apply.planner import Options, file_refusal, make_plan
+
+BATCH_MAX: Final = 200
+"""Steps in one request. A new topic counts once for each partition."""
+_VALIDATED: Final = (steps.CreateTopic, steps.ChangeSettings, steps.ChangeQuotas)
+_BATCHED: Final = (steps.CreateTopic, steps.DeleteTopic, steps.AddRight, steps.RemoveRight)
+"""Not settings: a broker commits them one by one, so a request with many could time out."""
+
+
+class ApplyError(OttlaError):
+    """A plan is not or only partly executed. `__cause__` is the cluster's error, if any."""
+
+
+class Applier:
+    """`registry` is only called for a file with schemas."""
+
+    def __init__(self, admin: Admin, registry: Callable[[], RegistryClient]) -> None:
+        self._admin = admin
+        self._registry = functools.cache(registry)
+
+    def plan(self, wanted: Declaration, options: Options) -> Plan:
+        """Needs only the rights to describe."""
+        cluster_id = self._admin.describe_cluster().cluster_id
+        # Checked first, so that the wrong cluster receives no login with the file's passwords.
+        if refusal := file_refusal(wanted, cluster_id, options):
+            return Plan(cluster_id, refusals=[refusal])
+        state = observe(self._admin, wanted.sections, wanted)
+        if forbidden := forbidden_sections(state, wanted.sections):
+            refusal = (
+                f"you lack describe or describe-configs for these sections: {', '.join(forbidden)}"
+            )
+            return Plan(cluster_id, refusals=[refusal])
+        if wanted.schemas:
+            state.subjects = subjects.compare(self._registry(), wanted.schemas)
+        return make_plan(wanted, state, options)
+
+    def validate(self, plan: Plan) -> None:
+        """Raise the cluster's refusal of a topic, a setting or a quota."""
+        for batch in _batches([one for one in plan.steps if isinstance(one, _VALIDATED)]):
+            self._send(batch, {}, validate_only=True)
+
+    def execute(self, plan: Plan, consents: Collection[Consent] = ()) -> None:
+        if obstacles := plan.obstacles(consents):
+            raise ApplyError("\n  ".join(["nothing was changed:", *obstacles]))
+        try:
+            self.validate(plan)
+        except OttlaError as error:
+            raise ApplyError(f"nothing was changed: {error}") from error
+        done, versions = 0, dict(plan.versions)
+        for batch in _batches(plan.steps):
+            try:
+                self._send(batch, versions, validate_only=False)
+            except OttlaError as error:
+                raise ApplyError(
+                    f'stopped after {done} of {len(plan.steps)} changes, at "{batch[0]}": {error}; '
+                    "remove the cause and apply the file again"
+                ) from error
+            done += len(batch)
+
+    def _send(
+        self, batch: Sequence[Step], versions: dict[str, int | None], *, validate_only: bool
+    ) -> None:
+        admin = self._admin
+        match step := batch[0]:
+            case steps.CreateTopic():
+                topics = [_new_topic(one) for one in batch if isinstance(one, steps.CreateTopic)]
+                admin.create_topics(topics, validate_only=validate_only)
+            case steps.ChangeSettings():
+                admin.alter_configs(step.resource, _changes(step), validate_only=validate_only)
+            case steps.ChangeQuotas(entity, before, after):
+                limits = {key: after.get(key) for key in changed_keys(before, after)}
+                admin.alter_quotas(QuotaEntity(dict(entity)), limits, validate_only=validate_only)
+            case steps.AddPartitions():
+                admin.create_partitions(step.name, step.after)
+            case steps.DeleteTopic():
+                admin.delete_topics(
+                    [one.name for one in batch if isinstance(one, steps.DeleteTopic)]
+                )
+            case steps.AddRight():
+                admin.create_acls([one.acl for one in batch if isinstance(one, steps.AddRight)])
+            case steps.RemoveRight():
+                admin.delete_acls(
+                    [_filter(one.acl) for one in batch if isinstance(one, steps.RemoveRight)]
+                )
+            case steps.SetPassword():
+                old = [
+                    count
+                    for one in admin.describe_users([step.name])
+                    for count in one.iterations.values()
+                ]
+                admin.set_password(
+                    step.name, step.password, iterations=max(old, default=ITERATIONS)
+                )
+            case steps.DeleteUser():
+                admin.delete_user(step.name)
+            case steps.ChangeGroups():
+                admin.alter_user_groups(step.name, add=step.join, remove=step.leave)
+            case steps.SetCompatibility():
+                self._registry().call(
+                    "PUT", "config", step.name, body={"compatibility": step.after}
+                )
+            case steps.RegisterSchema(name, subject):
+                versions[name] = subjects.register(self._registry(), name, subject, versions)
+            case _:
+                assert_never(step)
+
+
+def _batches(all_steps: Sequence[Step]) -> Iterator[list[Step]]:
+    batch: list[Step] = []
+    size = 0
+    for step in all_steps:
+        weight = _weight(step)
+        if batch and (type(step) is not type(batch[0]) or size + weight > BATCH_MAX):
+            yield batch
+            batch, size = [], 0
+        batch.append(step)
+        size += weight
+    if batch:
+        yield batch
+
+
+def _weight(step: Step) -> int:
+    if isinstance(step, steps.CreateTopic):
+        return step.topic.partitions or 1
+    return 1 if isinstance(step, _BATCHED) else BATCH_MAX
+
+
+def _new_topic(step: steps.CreateTopic) -> NewTopic:
+    topic = step.topic
+    return NewTopic(
+        step.name, topic.partitions or -1, topic.replication_factor or -1, topic.settings
+    )
+
+
+def _changes(step: steps.ChangeSettings) -> list[ConfigChange]:
+    return [
+        ConfigChange(key, ConfigOperation.SET, step.after[key])
+        if key in step.after
+        else ConfigChange(key, ConfigOperation.DELETE)
+        for key in changed_keys(step.before, step.after)
+    ]
+
+
+def _filter(acl: Acl) -> AclFilter:
+    return AclFilter(
+        acl.resource, acl.pattern, acl.name, acl.principal, acl.host, acl.operation, acl.permission
+    )

@@ -1,0 +1,70 @@
+"""Decides whether a change of settings can cost records. Pure.
+
+It compares the values in effect, so it does not matter whether the topic, a broker or the cluster
+sets them.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from ottla.core import topic_configs
+from ottla.core.config_spec import split_list
+from ottla.core.units import setting_text
+from ottla.tools.apply.model import BrokerDefaults, Settings
+
+_SWITCHES: Final = (
+    (topic_configs.REMOTE_STORAGE_ENABLE, "false", "records that only the archive has are removed"),
+    (topic_configs.BACKUP_ENABLE, "false", "the backup ends"),
+    (topic_configs.DELETION_PROTECTION, "false", "the protection against deletion ends"),
+    ("unclean.leader.election.enable", "true", "an election can lose acknowledged records"),
+)
+
+
+class Layers(NamedTuple):
+    topic: Settings
+    cluster: Settings
+
+
+def loss(before: Layers, after: Layers, brokers: Iterable[BrokerDefaults]) -> str | None:
+    """How a topic can lose records on any broker, which it keeps with the settings `before`."""
+    if before == after:
+        return None
+    reasons: list[str] = []
+    for broker in brokers:
+        reasons += _losses(_effective(before, broker), _effective(after, broker))
+    return ", and ".join(dict.fromkeys(reasons)) or None
+
+
+def _effective(layers: Layers, broker: BrokerDefaults) -> Settings:
+    cluster = topic_configs.topic_defaults(layers.cluster)
+    return topic_configs.effective_topic_configs(
+        layers.topic, broker.run_time, cluster, broker.file
+    )
+
+
+def _losses(old: Settings, new: Settings) -> Iterator[str]:
+    for name in ("retention.ms", "retention.bytes"):
+        if _retention(new, name) < _retention(old, name):
+            yield f"records beyond a retention of {setting_text(name, new[name])} are removed"
+    stamp = "message.timestamp.type"
+    if old[stamp] != new[stamp] == "CreateTime" and _retention(new, "retention.ms") < math.inf:
+        yield "new records age from their producer's timestamp, so they can be removed at once"
+    if _has_policy(new, "compact") and not _has_policy(old, "compact"):
+        yield "compaction removes all but the last record of each key"
+    elif _has_policy(new, "compact"):
+        for name in ("min.compaction.lag.ms", "delete.retention.ms"):
+            if int(new[name]) < int(old[name]):
+                yield f"compaction removes records sooner with a lower {name}"
+    yield from (reason for name, value, reason in _SWITCHES if old[name] != new[name] == value)
+
+
+def _has_policy(settings: Settings, policy: str) -> bool:
+    return policy in split_list(settings["cleanup.policy"])
+
+
+def _retention(settings: Settings, name: str) -> float:
+    limit = int(settings[name])
+    return limit if limit >= 0 and _has_policy(settings, "delete") else math.inf

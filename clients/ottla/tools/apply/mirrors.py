@@ -1,0 +1,55 @@
+"""Leaves to mirror links what they copy, so one file fits a source and its copy. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from fnmatch import fnmatchcase
+
+from ottla.core.mirror import PROMOTED, Link
+from ottla.core.topic_configs import is_followed
+from ottla.tools.apply.model import Declaration, State, Topic
+
+
+def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Declaration:
+    """The part of `wanted` that no link owns, with a warning for each difference that stays."""
+    left = replace(wanted, topics=dict(wanted.topics), warnings=[*wanted.warnings])
+    for status in state.mirrors:
+        copies = {one.name for one in status.topics if one.state != PROMOTED}
+        if status.topics and not copies:
+            continue
+        mirror = f"the mirror '{status.link.name}'"
+        for name, topic in [*left.topics.items()]:
+            if name in copies and name in state.topics:
+                left.topics[name], differing = _as_copied(topic, state.topics[name])
+                if differing:
+                    left.warnings.append(
+                        f"topic '{name}' follows {mirror}: change {differing} at the source"
+                    )
+            elif name not in state.topic_names and _selects(status.link, name):
+                del left.topics[name]
+                left.warnings.append(
+                    f"topic '{name}' is not created, because {mirror} could then not copy it: "
+                    "create it at the source, or use 'ottla mirror update --exclude-topic'"
+                )
+        if left.schemas and copies & state.internal_topics:
+            left.schemas = {}
+            left.warnings.append(f"the schemas follow {mirror}: change them at the source")
+        if prunes and status.link.syncs_rights and "rights" in left.sections:
+            left.sections = left.sections - {"rights"}
+            left.warnings.append(f"no right is pruned while {mirror} copies rights")
+    return left
+
+
+def _as_copied(wanted: Topic, copy: Topic) -> tuple[Topic, str]:
+    """Also returns the names of the file's values that the copy does not have."""
+    settings = {key: value for key, value in wanted.settings.items() if not is_followed(key)}
+    settings |= {key: value for key, value in copy.settings.items() if is_followed(key)}
+    differing = [key for key, value in wanted.settings.items() if settings.get(key) != value]
+    if wanted.partitions not in (None, copy.partitions):
+        differing.append("its partitions")
+    return replace(wanted, partitions=None, settings=settings), ", ".join(differing)
+
+
+def _selects(link: Link, name: str) -> bool:
+    is_included = any(fnmatchcase(name, pattern) for pattern in link.topics or ("*",))
+    return is_included and not any(fnmatchcase(name, one) for one in link.excluded_topics)

@@ -1,0 +1,274 @@
+"""Reads the `State` of a cluster. A section that the user may not read is missing from it."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
+from typing import Final, cast
+
+from ottla.client.admin import Admin
+from ottla.client.configs import (
+    ConfigResource,
+    ResourceKind,
+    describe_configs,
+    describe_own_configs,
+)
+from ottla.client.connection import Connection
+from ottla.client.errors import (
+    AuthenticationError,
+    LoginRefusedError,
+    NoClusterError,
+    UnsupportedApiError,
+    check_code,
+)
+from ottla.client.quotas import QuotaEntity
+from ottla.client.security import Mechanism, Security
+from ottla.client.users import UserDescription
+from ottla.core.acls import AclPermission, Operation, ResourceType
+from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.group_configs import GROUP_CONFIGS
+from ottla.core.topic_configs import TOPIC_CONFIGS, topic_defaults
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.list_config_resources_request import ListConfigResourcesRequest
+from ottla.protocol.messages.list_config_resources_response import ListConfigResourcesResponse
+from ottla.tools.apply.model import (
+    ENTITY_KEYS,
+    STATE_SETTINGS,
+    BrokerDefaults,
+    Declaration,
+    State,
+    Topic,
+    User,
+)
+from ottla.tools.apply.rights import is_super_user
+
+_NAMES_PER_REQUEST: Final = 1_000
+
+
+def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None = None) -> State:
+    """What a plan for `wanted` needs, or else everything in `sections`. Without the schemas."""
+    cluster, security = admin.describe_cluster(include_fenced=True), admin.cluster.options.security
+    live = [one.broker_id for one in cluster.brokers if not one.fenced]
+    if not live:
+        raise NoClusterError("no broker is in the cluster at the moment")
+    state = State(cluster.cluster_id, broker_count=len(cluster.brokers))
+    state.own_user = security.user if security else None
+    needs_all_topics = wanted is None or "settings" in sections
+    with _section(state, "settings"):
+        _read_settings(admin, state, live)
+    if needs_all_topics or "users" in sections or "rights" in sections:
+        with _section(state, "rights"):
+            state.rights = set(admin.describe_acls())
+        with _section(state, "users"):
+            _read_users(admin, state, wanted or Declaration())
+    if "topics" in sections or "settings" in sections:
+        named = {*wanted.topics, *wanted.deleted_topics} if wanted else set()
+        _read_topics(admin, state, named, needs_all_topics)
+        _read_defaults(admin, state, live)
+        state.sees_all_topics = needs_all_topics and _sees_all_topics(admin, state)
+        state.sections.add("topics")
+    if wanted and "settings" in sections:
+        with _if_allowed():
+            state.undeletable_topics = {one.name for one in admin.list_deleted_topics()}
+    if wanted:
+        with _if_allowed(), contextlib.suppress(UnsupportedApiError):
+            state.mirrors = [admin.mirror_status(one.name) for one in admin.list_mirrors()]
+    if "consumer-groups" in sections:
+        with _section(state, "consumer-groups"):
+            _read_groups(admin, state, wanted)
+    if "quotas" in sections:
+        with _section(state, "quotas"):
+            for entity, limits in admin.describe_quotas(QuotaEntity({})):
+                names = entity.names
+                state.quotas[tuple((key, names[key]) for key in ENTITY_KEYS if key in names)] = (
+                    limits
+                )
+    return state
+
+
+def forbidden_sections(state: State, sections: Iterable[str]) -> list[str]:
+    return sorted({*sections} - state.sections - {"schemas"}) if state.has_authorizer else []
+
+
+@contextlib.contextmanager
+def _if_allowed() -> Iterator[None]:
+    try:
+        yield
+    except ProtocolError as error:
+        if not error.code.name.endswith("AUTHORIZATION_FAILED"):
+            raise
+
+
+@contextlib.contextmanager
+def _section(state: State, name: str) -> Iterator[None]:
+    try:
+        with _if_allowed():
+            yield
+            state.sections.add(name)
+    except ProtocolError as error:
+        if error.code is not ErrorCode.SECURITY_DISABLED:
+            raise
+        state.has_authorizer = False
+
+
+def _managed(settings: dict[str, str], known: Collection[str]) -> dict[str, str]:
+    """A file cannot name the settings of a newer broker, so they must not be reset."""
+    return {key: settings[key] for key in settings if key in known and key not in STATE_SETTINGS}
+
+
+def _read_settings(admin: Admin, state: State, live: list[int]) -> None:
+    def values(broker: str) -> dict[str, str]:
+        entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, broker))
+        return {one.name: one.value or "" for one in entries}
+
+    state.settings = _managed(values(""), RUN_TIME_BROKER_CONFIGS)
+    own = values(str(live[0]))
+    state.super_users = frozenset(map(str.strip, own.get("super.users", "").split(";")))
+    state.allow_if_no_acl = own.get("allow.everyone.if.no.acl.found") == "true"
+    state.internal_topics |= {own.get("audit.log.topic", ""), own.get("http.schemas.topic", "")}
+
+
+def _read_topics(admin: Admin, state: State, named: set[str], needs_all: bool) -> None:
+    # A moving partition has its old and its new replicas. A move may begin or end in between.
+    targets = _move_targets(admin)
+    topics = {one.name: one for one in admin.list_topics(internal=True)}
+    targets |= _move_targets(admin)
+    state.topic_names = set(topics)
+    state.internal_topics |= {name for name, one in topics.items() if one.internal}
+    state.forbidden_topics = _forbidden(admin, sorted(named - topics.keys()))
+    needed = [name for name in topics if needs_all or name in named]
+    for name, own in describe_own_configs(admin.cluster, ResourceKind.TOPIC, needed).items():
+        if own is None:
+            state.forbidden_topics.add(name)
+            continue
+        sizes = [
+            targets.get((name, one.index), len(one.replicas)) for one in topics[name].partitions
+        ]
+        state.topics[name] = Topic(len(sizes), min(sizes), _managed(own, TOPIC_CONFIGS))
+
+
+def _move_targets(admin: Admin) -> dict[tuple[str, int], int]:
+    with _if_allowed():
+        return {(one.topic, one.index): len(one.target) for one in admin.list_reassignments()}
+    return {}
+
+
+def _forbidden(admin: Admin, names: list[str]) -> set[str]:
+    def attempt() -> set[str]:
+        return {
+            topic.name or ""
+            for start in range(0, len(names), _NAMES_PER_REQUEST)
+            for topic in admin.cluster.metadata(names[start : start + _NAMES_PER_REQUEST]).topics
+            if topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
+        }
+
+    return admin.cluster.retry("describing topics", attempt)
+
+
+def _read_defaults(admin: Admin, state: State, live: list[int]) -> None:
+    """The synonyms of any topic show a broker's defaults, without a right on the cluster."""
+    topic = next(iter(state.topics), None)
+    if topic is None and "settings" not in state.sections:
+        return
+    found = []
+    for broker_id in live:
+        resource = ConfigResource(ResourceKind.BROKER, str(broker_id))
+        if topic is not None:
+            resource = ConfigResource(ResourceKind.TOPIC, topic)
+        layers: dict[str, dict[str, str]] = defaultdict(dict)
+        for entry in describe_configs(admin.cluster, resource, broker_id=broker_id):
+            for name, value, source in entry.synonyms:
+                if value is not None:
+                    layers[source][name] = value
+        if "settings" not in state.sections:
+            state.settings = layers["cluster (dynamic)"]
+        defaults = BrokerDefaults(
+            topic_defaults(layers["broker (dynamic)"]), topic_defaults(layers["broker"])
+        )
+        if defaults not in found:
+            found.append(defaults)
+    state.defaults = found
+
+
+def _sees_all_topics(admin: Admin, state: State) -> bool:
+    """False when in doubt: a broker omits the topics that a user may not describe."""
+    if not state.has_authorizer or (state.own_user and is_super_user(state, state.own_user)):
+        return True
+    if (
+        state.forbidden_topics
+        or state.allow_if_no_acl
+        or not {"rights", "settings"} <= state.sections
+    ):
+        return False
+    hides_some = any(
+        (one.permission, one.resource) == (AclPermission.DENY, ResourceType.TOPIC)
+        and one.operation in (Operation.ALL, Operation.DESCRIBE)
+        for one in state.rights
+    )
+    # Only a right on all topics covers a random name.
+    return not hides_some and not _forbidden(admin, [f"-{secrets.token_hex(8)}"])
+
+
+def _read_groups(admin: Admin, state: State, wanted: Declaration | None) -> None:
+    def listed() -> list[str]:
+        request = ListConfigResourcesRequest([ResourceKind.GROUP])
+        found = admin.cluster.ask(
+            ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse
+        )
+        check_code(found.error_code, "the groups with settings", None)
+        return [one.resource_name for one in found.config_resources]
+
+    names = set(wanted.groups if wanted else ())
+    with _if_allowed() if wanted else contextlib.nullcontext():
+        names.update(admin.cluster.retry("listing the groups", listed))
+    for name, own in describe_own_configs(admin.cluster, ResourceKind.GROUP, sorted(names)).items():
+        if own is None and (wanted is None or name in wanted.groups):
+            raise ProtocolError(ErrorCode.GROUP_AUTHORIZATION_FAILED, name)
+        if own:
+            state.groups[name] = _managed(own, GROUP_CONFIGS)
+
+
+def _read_users(admin: Admin, state: State, wanted: Declaration) -> None:
+    accounts = admin.describe_accounts()
+    cut_off = {one.name for one in accounts if one.is_cut_off}
+    for user in admin.describe_users():
+        state.users[user.name] = User()
+        state.password_matches[user.name] = None
+        password = wanted.users.get(user.name, User()).password
+        if password is not None and user.name not in cut_off:
+            state.password_matches[user.name] = _is_password(admin, user, password)
+    state.users |= {one.name: User(frozenset(one.groups)) for one in accounts if one.groups}
+
+
+def _is_password(admin: Admin, user: UserDescription, password: str) -> bool | None:
+    """Log in, because a cluster reveals no hashes. None: the listener has no such login.
+
+    Every mechanism is tried, since an interrupted run may have changed only one.
+    """
+    cluster = admin.cluster
+
+    def log_in(mechanism: str) -> None:
+        security = Security(user.name, password, mechanism=cast("Mechanism", mechanism))
+        options = replace(cluster.options, security=security)
+        cluster.retry(
+            "comparing a password",
+            lambda: Connection.open(cluster.control().address, options).close(),
+        )
+
+    mechanisms = [one.sasl_name for one in user.iterations]
+    if cluster.options.security and cluster.options.security.mechanism == "PLAIN":
+        mechanisms.append("PLAIN")
+    matches = None
+    for mechanism in mechanisms:
+        try:
+            log_in(mechanism)
+            matches = True
+        except LoginRefusedError:
+            return False
+        except AuthenticationError:
+            continue
+    return matches

@@ -1,0 +1,198 @@
+"""A plan and its steps. As text, a step begins with + (add), ~ (change) or - (remove)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import NamedTuple, TypeAlias
+
+from ottla.client.configs import ConfigResource
+from ottla.client.quotas import QuotaEntity
+from ottla.core.acl_words import command
+from ottla.core.acls import Acl
+from ottla.core.units import setting_text
+from ottla.tools.apply.model import Entity, Settings, Subject, Topic
+
+
+@dataclass(frozen=True, slots=True)
+class CreateTopic:
+    name: str
+    topic: Topic
+
+    def __str__(self) -> str:
+        values = {
+            "partitions": self.topic.partitions or "default",
+            "replication-factor": self.topic.replication_factor or "default",
+            **{key: setting_text(key, value) for key, value in self.topic.settings.items()},
+        }
+        return f"+ topic '{self.name}': " + ", ".join(f"{key} {values[key]}" for key in values)
+
+
+@dataclass(frozen=True, slots=True)
+class AddPartitions:
+    name: str
+    before: int
+    after: int
+
+    def __str__(self) -> str:
+        return f"~ topic '{self.name}': partitions {self.before} -> {self.after}"
+
+
+@dataclass(frozen=True, slots=True)
+class DeleteTopic:
+    name: str
+
+    def __str__(self) -> str:
+        return f"- topic '{self.name}'"
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeSettings:
+    resource: ConfigResource
+    before: Settings
+    after: Settings
+
+    def __str__(self) -> str:
+        return f"~ {self.resource}: {_differences(self.before, self.after)}"
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeQuotas:
+    entity: Entity
+    before: Mapping[str, float]
+    after: Mapping[str, float]
+
+    def __str__(self) -> str:
+        old, new = ({key: f"{one[key]:.15g}" for key in one} for one in (self.before, self.after))
+        sign = "-" if not new else "~" if old else "+"
+        return f"{sign} quota of {QuotaEntity(dict(self.entity))}: {_differences(old, new)}"
+
+
+@dataclass(frozen=True, slots=True)
+class SetPassword:
+    name: str
+    password: str = field(repr=False)
+    is_new: bool
+
+    def __str__(self) -> str:
+        return f"+ user '{self.name}'" if self.is_new else f"~ user '{self.name}': new password"
+
+
+@dataclass(frozen=True, slots=True)
+class DeleteUser:
+    name: str
+
+    def __str__(self) -> str:
+        return f"- user '{self.name}'"
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeGroups:
+    name: str
+    join: frozenset[str] = frozenset()
+    leave: frozenset[str] = frozenset()
+
+    def __str__(self) -> str:
+        groups = ", ".join(sorted(self.join or self.leave))
+        return f"~ user '{self.name}': {'joins' if self.join else 'leaves'} {groups}"
+
+
+@dataclass(frozen=True, slots=True)
+class AddRight:
+    acl: Acl
+
+    def __str__(self) -> str:
+        return f"+ {command(self.acl)}"
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveRight:
+    acl: Acl
+
+    def __str__(self) -> str:
+        return f"- {command(self.acl)}"
+
+
+@dataclass(frozen=True, slots=True)
+class SetCompatibility:
+    name: str
+    before: str | None
+    after: str
+
+    def __str__(self) -> str:
+        return (
+            f"~ subject '{self.name}': compatibility {self.before or '(not set)'} -> {self.after}"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterSchema:
+    name: str
+    subject: Subject
+
+    def __str__(self) -> str:
+        return f"+ version of subject '{self.name}'"
+
+
+Step: TypeAlias = (
+    CreateTopic
+    | AddPartitions
+    | DeleteTopic
+    | ChangeSettings
+    | ChangeQuotas
+    | SetPassword
+    | DeleteUser
+    | ChangeGroups
+    | AddRight
+    | RemoveRight
+    | SetCompatibility
+    | RegisterSchema
+)
+
+
+class Consent(Enum):
+    """The option that accepts a kind of risk."""
+
+    DATA_LOSS = "--allow-data-loss"
+    REPARTITION = "--allow-repartition"
+    LOCKOUT = "--allow-lockout"
+
+
+class Risk(NamedTuple):
+    consent: Consent
+    reason: str
+
+
+@dataclass(slots=True)
+class Plan:
+    cluster_id: str | None
+    steps: list[Step] = field(default_factory=list)
+    """In the order of execution."""
+    risks: list[Risk] = field(default_factory=list)
+    refusals: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    unnamed: dict[str, list[str]] = field(default_factory=dict)
+    """By section, what stays in the cluster although the file does not name it."""
+    versions: dict[str, int | None] = field(default_factory=dict)
+    """The version of each schema of the file. None: a step registers it."""
+
+    def obstacles(self, consents: Collection[Consent] = ()) -> list[str]:
+        """Why no step may be executed."""
+        return self.refusals + [
+            f"{risk.reason}; this needs {risk.consent.value}"
+            for risk in self.risks
+            if risk.consent not in consents
+        ]
+
+
+def changed_keys(before: Mapping[str, object], after: Mapping[str, object]) -> list[str]:
+    return sorted(key for key in {*before, *after} if before.get(key) != after.get(key))
+
+
+def _differences(before: Settings, after: Settings) -> str:
+    def text(values: Settings, key: str) -> str:
+        return (setting_text(key, values[key]) or "(empty)") if key in values else "(not set)"
+
+    keys = changed_keys(before, after)
+    return ", ".join(f"{key} {text(before, key)} -> {text(after, key)}" for key in keys)

@@ -1,0 +1,271 @@
+"""Compares a declaration with the state of a cluster. Pure.
+
+1. A topic, group, user or quota that the file names gets exactly the file's values.
+2. What the file does not name stays. Pruning removes it, but never a topic or a subject.
+3. A run may end after any step. No state on the way removes records that both the old and the new
+   settings keep, since brokers apply a retention at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import Final, TypeVar
+
+from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.client.quotas import QuotaEntity
+from ottla.core.acl_words import command
+from ottla.core.acls import Acl, AclPermission, ResourceType
+from ottla.core.topic_configs import DELETION_PROTECTION
+from ottla.tools.apply import plan as steps
+from ottla.tools.apply.losses import Layers, loss
+from ottla.tools.apply.mirrors import without_mirrored
+from ottla.tools.apply.model import Declaration, Settings, State, SubjectState, Topic, User
+from ottla.tools.apply.plan import Consent, Plan, Risk
+from ottla.tools.apply.rights import is_super_user, locked_out
+
+_HIDDEN_TOPICS: Final[tuple[Settings, ...]] = (
+    {},
+    {"cleanup.policy": "compact,delete"},
+    {"retention.ms": "86400000"},
+)
+"""If a new default harms any topic, it harms a topic with one of these settings."""
+_Item = TypeVar("_Item")
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    prune: bool = False
+    reset_passwords: bool = False
+    development: bool = False
+    """Fit a file for production to a small cluster, which may have no authorizer."""
+
+
+def make_plan(wanted: Declaration, state: State, options: Options) -> Plan:
+    if refusal := file_refusal(wanted, state.cluster_id, options):
+        return Plan(state.cluster_id, refusals=[refusal])
+    planner = _Planner(without_mirrored(wanted, state, prunes=options.prune), state, options)
+    planner.schemas()  # first, because the registry cannot validate all of them in advance
+    planner.settings()
+    planner.topics()
+    planner.groups()
+    planner.deletions()
+    planner.quotas()
+    planner.access()  # last, because the steps above need the caller's rights
+    return planner.plan
+
+
+def file_refusal(wanted: Declaration, cluster_id: str | None, options: Options) -> str | None:
+    if wanted.cluster_id not in (None, cluster_id) and not options.development:
+        return (
+            f"the file is for cluster {wanted.cluster_id}, but this is cluster {cluster_id}; "
+            "connect to the right cluster, or change cluster-id"
+        )
+    if options.prune and not wanted.has_end_marker:
+        return "--prune needs '...' as the file's last line, which shows that it is not truncated"
+    return None
+
+
+class _Planner:
+    def __init__(self, wanted: Declaration, state: State, options: Options) -> None:
+        self._wanted = wanted
+        self._state = state
+        self._options = options
+        self.plan = Plan(state.cluster_id, warnings=[*wanted.warnings])
+
+    def schemas(self) -> None:
+        for name, subject in self._wanted.schemas.items():
+            found = self._state.subjects.get(name, SubjectState())
+            self.plan.versions[name] = found.version
+            if found.refusal:
+                self.plan.refusals.append(f"subject '{name}': {found.refusal}")
+            if subject.compatibility and subject.compatibility != found.compatibility:
+                self._add(steps.SetCompatibility(name, found.compatibility, subject.compatibility))
+            if found.version is None:
+                self._add(steps.RegisterSchema(name, subject))
+            elif found.version != found.latest_version:
+                self.plan.warnings.append(
+                    f"subject '{name}': the file has version {found.version}, and version "
+                    f"{found.latest_version} stays the latest"
+                )
+
+    def settings(self) -> None:
+        """Each topic changes before or after the cluster's defaults, whichever keeps records."""
+        state, wanted = self._state, self._wanted
+        old, new = state.settings, state.settings | wanted.settings
+        # A cluster always reports min.insync.replicas (KIP-966).
+        for key in self._pruned("settings", old.keys() - {*wanted.settings, "min.insync.replicas"}):
+            del new[key]
+        later = []
+        for name, topic in state.topics.items():
+            own = wanted.topics.get(name, topic).settings
+            start, end = Layers(topic.settings, old), Layers(own, new)
+            if reason := loss(start, end, state.defaults):
+                self._risk(Consent.DATA_LOSS, f"topic '{name}': {reason}")
+            if own == topic.settings:
+                continue
+            step = steps.ChangeSettings(ConfigResource(ResourceKind.TOPIC, name), start.topic, own)
+            if self._is_safe(Layers(own, old), end, start):
+                self._add(step)
+            elif self._is_safe(Layers(topic.settings, new), end, start):
+                later.append(step)
+            else:
+                self.plan.refusals.append(
+                    f"topic '{name}' could lose records between its own change and that of the "
+                    "cluster's defaults; first give it its own retention and cleanup.policy"
+                )
+        unknown = [f"topic '{name}', if undeleted" for name in sorted(state.undeletable_topics)]
+        if not state.sees_all_topics:
+            unknown.append("topics that you may not see")
+        for own in _HIDDEN_TOPICS:
+            if reason := loss(Layers(own, old), Layers(own, new), state.defaults):
+                for what in unknown:
+                    self._risk(Consent.DATA_LOSS, f"{what}: {reason}")
+                break
+        if new != old:
+            self._add(steps.ChangeSettings(ConfigResource(ResourceKind.BROKER, ""), old, new))
+        self._add(*later)
+
+    def _is_safe(self, between: Layers, *ends: Layers) -> bool:
+        return any(loss(end, between, self._state.defaults) is None for end in ends)
+
+    def topics(self) -> None:
+        state = self._state
+        named = self._wanted.topics.keys() | self._wanted.deleted_topics
+        self._keep("topics", state.topic_names - named - state.internal_topics)
+        for name in sorted(named & state.internal_topics):
+            self.plan.refusals.append(f"topic '{name}' is internal; remove it from the file")
+        for name in sorted(named & state.forbidden_topics):
+            self.plan.refusals.append(
+                f"topic '{name}': you need describe and describe-configs on it"
+            )
+        for name, topic in self._wanted.topics.items():
+            if name in state.topics:
+                self._resize(name, state.topics[name], topic)
+            elif name not in state.forbidden_topics:
+                if self._options.development and (factor := topic.replication_factor):
+                    topic = replace(topic, replication_factor=min(factor, state.broker_count))
+                self._add(steps.CreateTopic(name, topic))
+
+    def _resize(self, name: str, old: Topic, new: Topic) -> None:
+        factor = new.replication_factor
+        if factor not in (None, old.replication_factor) and not self._options.development:
+            self.plan.refusals.append(
+                f"topic '{name}' has replication factor {old.replication_factor}, not {factor}; "
+                f"change it with 'ottla reassign plan --topic {name} --replication-factor {factor}'"
+            )
+        if old.partitions is None or new.partitions is None:
+            return
+        if new.partitions < old.partitions:
+            self.plan.refusals.append(
+                f"topic '{name}' has {old.partitions} partitions, and none can be removed; "
+                f"write {old.partitions} instead of {new.partitions}"
+            )
+        elif new.partitions > old.partitions:
+            self._add(steps.AddPartitions(name, old.partitions, new.partitions))
+            reason = "most keys get another partition, so their records can be read out of order"
+            self._risk(Consent.REPARTITION, f"topic '{name}': {reason}")
+
+    def deletions(self) -> None:
+        for name in sorted(self._wanted.deleted_topics & self._state.topics.keys()):
+            if self._state.topics[name].settings.get(DELETION_PROTECTION) == "true":
+                self.plan.refusals.append(
+                    f"topic '{name}' is protected; first turn {DELETION_PROTECTION} off"
+                )
+            self._add(steps.DeleteTopic(name))
+            self._risk(Consent.DATA_LOSS, f"topic '{name}': all its records are removed")
+
+    def groups(self) -> None:
+        old, new = self._state.groups, dict(self._wanted.groups)
+        new |= {name: {} for name in self._pruned("consumer-groups", old.keys() - new.keys())}
+        for name, settings in new.items():
+            if settings != old.get(name, {}):
+                resource = ConfigResource(ResourceKind.GROUP, name)
+                self._add(steps.ChangeSettings(resource, old.get(name, {}), settings))
+
+    def quotas(self) -> None:
+        old, new = self._state.quotas, dict(self._wanted.quotas)
+        others = old.keys() - new.keys()
+        for entity in self._pruned("quotas", others, lambda one: str(QuotaEntity(dict(one)))):
+            new[entity] = {}
+        for entity, limits in new.items():
+            if limits != old.get(entity, {}):
+                self._add(steps.ChangeQuotas(entity, old.get(entity, {}), limits))
+
+    def access(self) -> None:
+        """Additions precede removals, so a client whose right is replaced keeps working."""
+        state = self._state
+        others = state.users.keys() - self._wanted.users.keys()
+        kept = {name for name in others if name == state.own_user or is_super_user(state, name)}
+        pruned = self._pruned("users", others - kept)
+        users = state.users | self._wanted.users | dict.fromkeys(pruned, User())
+        added = self._added_rights()
+        removed = self._pruned("rights", state.rights - self._wanted.rights, command)
+
+        self._add(*(steps.DeleteUser(name) for name in pruned if name in state.password_matches))
+        self._add(*(steps.AddRight(one) for one in added if _restricts(one)))
+        for name, user in users.items():
+            if joined := user.groups - state.users.get(name, User()).groups:
+                self._add(steps.ChangeGroups(name, join=joined))
+        self._add(*(steps.AddRight(one) for one in added if not _restricts(one)))
+        for name, user in state.users.items():
+            if left := user.groups - users[name].groups:
+                self._add(steps.ChangeGroups(name, leave=left))
+        self._add(*map(steps.RemoveRight, sorted(removed, key=_restricts)))
+        for name in sorted(self._wanted.users, key=lambda name: name == state.own_user):
+            self._password(name, users[name])
+
+        rights = state.rights.union(added).difference(removed)
+        if state.has_authorizer and (who := locked_out(state, rights, users)):
+            you = "you" if state.own_user else "possibly you"
+            self._risk(Consent.LOCKOUT, f"{who} ({you}) cannot manage rights afterwards")
+
+    def _added_rights(self) -> list[Acl]:
+        added = self._wanted.rights - self._state.rights
+        if added and not self._state.has_authorizer:
+            texts = self.plan.warnings if self._options.development else self.plan.refusals
+            texts.append("the rights have no effect, because the cluster has no authorizer")
+            return []
+        # One request must have all entries for the cluster, since the first may exclude the caller.
+        return sorted(added, key=lambda one: (one.resource != ResourceType.CLUSTER, command(one)))
+
+    def _password(self, name: str, user: User) -> None:
+        state, options = self._state, self._options
+        matches = state.password_matches.get(name, False)
+        if user.password is None:
+            if name not in state.users and not user.groups:
+                self.plan.warnings.append(f"user '{name}' is not created without a password")
+        elif matches is None and not options.reset_passwords:
+            if state.has_authorizer or not options.development:
+                self.plan.warnings.append(
+                    f"user '{name}' cannot log in at this address, so its password is not "
+                    "compared; --reset-passwords sets it"
+                )
+        elif not matches and not (options.development and name == state.own_user):
+            self._add(steps.SetPassword(name, user.password, name not in state.password_matches))
+            if name == state.own_user:
+                self._risk(Consent.LOCKOUT, f"you are logged in as {name}, whose password changes")
+
+    def _pruned(
+        self, section: str, unnamed: Iterable[_Item], text: Callable[[_Item], str] = str
+    ) -> list[_Item]:
+        """Return what is removed, or record that it stays."""
+        if self._options.prune and section in self._wanted.sections:
+            return sorted(unnamed, key=text)
+        self._keep(section, map(text, unnamed))
+        return []
+
+    def _keep(self, section: str, unnamed: Iterable[str]) -> None:
+        if section in self._wanted.sections and (names := sorted(unnamed)):
+            self.plan.unnamed[section] = names
+
+    def _add(self, *added: steps.Step) -> None:
+        self.plan.steps += added
+
+    def _risk(self, consent: Consent, reason: str) -> None:
+        self.plan.risks.append(Risk(consent, reason))
+
+
+def _restricts(acl: Acl) -> bool:
+    """Such entries are added first and removed last, so that nobody has a right in between."""
+    return acl.permission is AclPermission.DENY and acl.resource is not ResourceType.CLUSTER

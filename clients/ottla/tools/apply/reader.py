@@ -1,0 +1,295 @@
+"""Reads a file into a `Declaration`. Each ConfigError names the file and the line."""
+
+from __future__ import annotations
+
+import contextlib
+import graphlib
+import itertools
+import math
+import os
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from enum import Enum
+from pathlib import Path
+from typing import Final, TypeVar
+
+from ottla.client.cluster_settings import read_secret
+from ottla.client.options import ignore
+from ottla.core.acl_words import never_matches
+from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
+from ottla.core.config_spec import INT_MAX, ConfigSpec
+from ottla.core.errors import ConfigError
+from ottla.core.group_configs import GROUP_CONFIGS
+from ottla.core.identifiers import topic_name_fault
+from ottla.core.text_files import read_text_file
+from ottla.core.topic_configs import TOPIC_CONFIGS
+from ottla.core.units import setting_value
+from ottla.schemas.detection import imports_of, kind_of
+from ottla.schemas.formats import KINDS
+from ottla.schemas.state import full_name
+from ottla.tools.apply.model import (
+    ENTITY_KEYS,
+    SECTIONS,
+    STATE_SETTINGS,
+    Declaration,
+    Reference,
+    Subject,
+    Topic,
+    User,
+)
+from ottla.tools.apply.rights import parse_right
+from ottla.tools.apply.yaml_nodes import Node, parse_yaml
+
+_QUOTAS: Final = (
+    "producer_byte_rate",
+    "consumer_byte_rate",
+    "request_percentage",
+    "controller_mutation_rate",
+    "connection_creation_rate",
+)
+_LEVELS: Final = (
+    "NONE",
+    *(one + end for one in ("BACKWARD", "FORWARD", "FULL") for end in ("", "_TRANSITIVE")),
+)
+_ACL_KEYS: Final = (
+    "resource_type",
+    "pattern",
+    "name",
+    "principal",
+    "host",
+    "operation",
+    "permission",
+)
+_TOPIC_KEYS: Final = ("partitions", "replication-factor", "settings", "delete")
+_USER_KEYS: Final = ("password-env", "password-file", "groups")
+_Member = TypeVar("_Member", bound=Enum)
+
+
+def read_declaration(path: Path, *, needs_passwords: bool = True) -> Declaration:
+    """Without `needs_passwords`, a password that cannot be read is only a warning."""
+    return parse_declaration(read_text_file(path), path, needs_passwords=needs_passwords)
+
+
+def parse_declaration(text: str, path: Path, *, needs_passwords: bool = True) -> Declaration:
+    """The files of passwords and schemas are relative to the folder of `path`."""
+    root, has_end_marker = parse_yaml(text, str(path))
+    keys = {key: node for key, node in root.mapping().items() if not key.startswith("x-")}
+    replace(root, value=keys).mapping(("cluster-id", *SECTIONS))
+    sections: set[str] = {key for key in SECTIONS if key in keys and keys[key].value is not None}
+    if not sections:
+        raise ConfigError(f"{path} declares nothing; 'ottla export' writes a file to begin with")
+    found = Declaration(sections=sections, has_end_marker=has_end_marker)
+    if "cluster-id" in keys:
+        found.cluster_id = keys["cluster-id"].text()
+    keys = dict.fromkeys(SECTIONS, replace(root, value=None)) | keys
+    found.settings = _settings(found, keys["settings"], RUN_TIME_BROKER_CONFIGS)
+    for name, node in keys["topics"].mapping().items():
+        _add_topic(found, name, node)
+    for name, node in keys["consumer-groups"].mapping().items():
+        settings = node.mapping(["settings"]).get("settings")
+        found.groups[name] = _settings(found, settings, GROUP_CONFIGS)
+    for name, node in keys["users"].mapping().items():
+        _add_user(found, name, node, path.parent, needs_passwords)
+    for node in keys["rights"].sequence():
+        _add_right(found, node)
+    for node in keys["quotas"].sequence():
+        _add_quota(found, node)
+    found.schemas = _schemas(keys["schemas"].mapping(), path.parent)
+    return found
+
+
+@contextlib.contextmanager
+def _at(node: Node) -> Iterator[str]:
+    """Yield the node's text, and add its line to an error of the block."""
+    text = node.text()
+    try:
+        yield text
+    except (ConfigError, ValueError) as error:
+        raise node.error(str(error)) from None
+
+
+def _settings(
+    found: Declaration, parent: Node | None, specs: Mapping[str, ConfigSpec]
+) -> dict[str, str]:
+    values = {}
+    for name, node in parent.mapping(specs).items() if parent else ():
+        if name in STATE_SETTINGS:
+            raise node.error(f"{name} is the state of an operation; use 'ottla config set' for it")
+        if isinstance(node.value, list):
+            node = replace(node, value=",".join(one.text() for one in node.value))
+        short = name.removeprefix("log.")
+        with _at(node) as text:
+            values[name] = specs[name].canonical(setting_value(short, text))
+        if fault := specs[name].fault(values[name]):
+            raise node.error(fault)
+        if short.startswith("retention.") and re.fullmatch("[1-9][0-9]{0,2}", text):
+            unit = name.rpartition(".")[2]
+            found.warnings.append(node.located(f"{name} is only {text} {unit}; is a unit missing?"))
+    return values
+
+
+def _add_topic(found: Declaration, name: str, node: Node) -> None:
+    if fault := topic_name_fault(name):
+        raise node.error(f"this is not a legal topic name: {fault}")
+    if name in _TOPIC_KEYS and isinstance(node.value, str):
+        raise node.error(f"indent '{name}' further than the name of its topic")
+    for key, child in node.mapping().items():
+        if key in TOPIC_CONFIGS:
+            raise child.error(f"{key} belongs below the key 'settings' of a topic")
+    keys = node.mapping(_TOPIC_KEYS)
+    topic = Topic(
+        keys["partitions"].count(INT_MAX) if "partitions" in keys else None,
+        keys["replication-factor"].count(2**15 - 1) if "replication-factor" in keys else None,
+        _settings(found, keys.get("settings"), TOPIC_CONFIGS),
+    )
+    if "delete" in keys and keys["delete"].is_true():
+        found.deleted_topics.add(name)
+    else:
+        found.topics[name] = topic
+
+
+def _add_user(
+    found: Declaration, name: str, node: Node, folder: Path, needs_password: bool
+) -> None:
+    if written := node.mapping().get("password"):
+        raise written.error("keep passwords out of this file: use password-env or password-file")
+    keys = node.mapping(_USER_KEYS)
+    if "password-env" in keys and "password-file" in keys:
+        raise node.error("password-env and password-file exclude each other")
+    if name.startswith("User:"):
+        found.warnings.append(node.located("'User:' becomes part of this user's name"))
+    password = None
+    try:
+        password = _password(keys, folder)
+    except ConfigError as error:
+        if needs_password:
+            raise
+        found.warnings.append(f"{error}, so the password of {name} is ignored")
+    groups = keys["groups"].sequence() if "groups" in keys else []
+    found.users[name] = User(
+        frozenset(one.text().removeprefix("Group:") for one in groups), password
+    )
+
+
+def _password(keys: Mapping[str, Node], folder: Path) -> str | None:
+    if node := keys.get("password-file"):
+        with _at(node) as file:
+            return read_secret(str(folder / os.path.expanduser(file)), ignore)
+    if node := keys.get("password-env"):
+        if password := os.environ.get(node.text(), "").rstrip("\r\n"):
+            return password
+        # A template may have put the password itself in place of the name.
+        if re.fullmatch("[A-Z]+(_[A-Z0-9]+)*", node.text()):
+            raise node.error(f"the variable {node.text()} is empty or not set")
+        raise node.error("no variable with this name has a value (write the name without $)")
+    return None
+
+
+def _add_right(found: Declaration, node: Node) -> None:
+    if isinstance(node.value, dict):
+        keys = node.value
+        if keys.keys() != set(_ACL_KEYS):
+            raise node.error(
+                "expected a right such as 'allow User:alice read topic:orders', without a space "
+                f"after a colon, or the keys {', '.join(_ACL_KEYS)}"
+            )
+        entries = [
+            Acl(
+                _member(keys["resource_type"], ResourceType),
+                _member(keys["pattern"], PatternType),
+                keys["name"].text(),
+                keys["principal"].text(),
+                keys["host"].text(),
+                _member(keys["operation"], Operation),
+                _member(keys["permission"], AclPermission),
+            )
+        ]
+    else:
+        with _at(node) as line:
+            entries = parse_right(line)
+    found.rights.update(entries)
+    found.warnings += map(node.located, dict.fromkeys(filter(None, map(never_matches, entries))))
+
+
+def _member(node: Node, kind: type[_Member]) -> _Member:
+    words = {one.name.lower().replace("_", "-"): one for one in kind}
+    return words[node.choice([word for word in words if word not in ("any", "match")])]
+
+
+def _add_quota(found: Declaration, node: Node) -> None:
+    selectors = [start + key for key in ENTITY_KEYS.values() for start in ("", "any-")]
+    keys = node.mapping((*selectors, *_QUOTAS))
+    names: dict[str, str | None] = {}
+    for kind, key in ENTITY_KEYS.items():
+        if f"any-{key}" in keys and keys[f"any-{key}"].is_true():
+            if key in keys:
+                raise node.error(f"{key} and any-{key} exclude each other")
+            names[kind] = None
+        elif key in keys:
+            names[kind] = keys[key].text()
+            if names[kind] == "*":
+                found.warnings.append(node.located(f"* is no wildcard; use 'any-{key}: true'"))
+    entity = tuple(names.items())
+    if not entity:
+        raise node.error(f"a quota needs one of {', '.join(selectors)}")
+    if entity in found.quotas:
+        raise node.error("an earlier quota is for the same clients; merge the two")
+    found.quotas[entity] = {key: _limit(key, keys[key]) for key in _QUOTAS if key in keys}
+
+
+def _limit(key: str, node: Node) -> float:
+    with _at(node) as text, contextlib.suppress(ValueError):
+        if 0 < (number := float(setting_value(key, text))) < math.inf:
+            return number
+    raise node.error(f"{key} must be a number greater than 0")
+
+
+def _schemas(nodes: Mapping[str, Node], folder: Path) -> dict[str, Subject]:
+    subjects = {name: _subject(node, folder) for name, node in nodes.items()}
+    graph = {}
+    for name, subject in subjects.items():
+        used = {path: path for path in imports_of(subject.kind, subject.text)}
+        used |= {one.name: one.subject for one in subject.references}
+        graph[name] = {full_name(one, name) for one in used.values()}
+    numbered = {
+        (full_name(one.subject, name), name)
+        for name, subject in subjects.items()
+        for one in subject.references
+        if one.version
+    }
+    while True:
+        try:
+            order = graphlib.TopologicalSorter({key: sorted(graph[key]) for key in graph})
+            return {name: subjects[name] for name in order.static_order() if name in subjects}
+        except graphlib.CycleError as error:
+            cycle = error.args[1]
+        # A reference with a version can lead to an earlier schema, which breaks the cycle.
+        edges = numbered.intersection(itertools.pairwise(cycle))
+        if not edges:
+            raise nodes[cycle[0]].error(f"the references form a cycle: {', '.join(cycle)}")
+        for target, name in edges:
+            graph[name].remove(target)
+
+
+def _subject(node: Node, folder: Path) -> Subject:
+    keys = node.mapping(("file", "schema", "type", "references", "compatibility"))
+    if ("file" in keys) == ("schema" in keys):
+        raise node.error("a subject needs either 'file', or 'schema' with the text")
+    kind = keys["type"].choice(KINDS) if "type" in keys else None
+    with _at(keys.get("file") or keys["schema"]) as text:
+        name = "the schema"
+        if "file" in keys:
+            name, text = text, read_text_file(folder / text)
+        kind = kind or kind_of(text, name)
+    if kind is None:
+        raise node.error(f"{name} can be Avro or JSON Schema; add 'type: avro' or 'type: json'")
+    references = []
+    for name, target in keys["references"].mapping().items() if "references" in keys else ():
+        if pinned := re.fullmatch(r"(.+):([1-9][0-9]{0,9})", target.text(), re.S):
+            references.append(Reference(name, pinned[1], int(pinned[2])))
+        else:
+            references.append(Reference(name, target.text(), None))
+    level = keys["compatibility"].choice(_LEVELS) if "compatibility" in keys else None
+    return Subject(kind, text, tuple(references), level)

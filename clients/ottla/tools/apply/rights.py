@@ -1,0 +1,78 @@
+"""Rights as lines of a file, and whether a change of rights locks its author out. Pure."""
+
+from __future__ import annotations
+
+import itertools
+import shlex
+from collections.abc import Mapping, Set
+
+from ottla.core import acl_words
+from ottla.core.acls import CLUSTER_NAME, WILDCARD, Acl, AclPermission, Operation, ResourceType
+from ottla.core.authorization import EVERYONE, AccessRules, host_fault
+from ottla.tools.apply.model import State, User
+
+
+def parse_right(line: str) -> list[Acl]:
+    """The entries that `ottla acl LINE` adds. ValueError."""
+    words, hosts, prefix = [], [], False
+    remaining = iter(shlex.split(line))
+    for word in remaining:
+        if word == "--prefix":
+            prefix = True
+        elif word.partition("=")[0] == "--host":
+            hosts.append(word.partition("=")[2] or next(remaining, ""))
+            if fault := host_fault(hosts[-1]) if hosts[-1] else "--host needs an address":
+                raise ValueError(fault)
+        elif word.startswith("--"):
+            raise ValueError(f"unknown option '{word}'; there are --prefix and --host")
+        else:
+            words.append(word)
+    if len(words) < 4 or words[0] not in ("allow", "deny"):
+        raise ValueError("expected a right such as 'allow User:alice read topic:orders'")
+    permission, principal, operations, *resources = words
+    if permission == "deny" and operations in (acl_words.PRODUCE, acl_words.CONSUME):
+        raise ValueError("deny single operations, such as write or read")
+    return acl_words.entries(
+        AclPermission[permission.upper()],
+        acl_words.parse_principal(principal),
+        operations,
+        map(acl_words.parse_resource, resources),
+        hosts or [WILDCARD],
+        prefix=prefix,
+    )
+
+
+def is_super_user(state: State, name: str) -> bool:
+    groups = state.users.get(name, User()).groups
+    return bool(state.super_users & {f"User:{name}", *(f"Group:{one}" for one in groups)})
+
+
+def locked_out(state: State, rights: Set[Acl], users: Mapping[str, User]) -> str | None:
+    """A principal that may be the caller, and that cannot manage rights after the change.
+
+    A client does not know the address that brokers see, so every address in an entry is tried.
+    """
+    old, new = (
+        {one for one in entries if one.resource is ResourceType.CLUSTER}
+        for entries in (state.rights, rights)
+    )
+    before, after = (
+        AccessRules(one, super_users=state.super_users, allow_if_no_acl=state.allow_if_no_acl)
+        for one in (old, new)
+    )
+    principals = {f"User:{state.own_user}"}
+    if state.own_user is None:
+        principals = {EVERYONE, *(one.principal for one in old | new)}
+        principals.update(f"User:{name}" for name in (*state.users, *users))
+    hosts = {WILDCARD, *(one.host.partition("/")[0] for one in old | new)}
+    for principal, host, operation in itertools.product(
+        sorted(principals), hosts, (Operation.ALTER, Operation.DESCRIBE)
+    ):
+        name = principal.removeprefix("User:")
+        asked = (principal, host, operation, ResourceType.CLUSTER, CLUSTER_NAME)
+        if (
+            before.decide(*asked, state.users.get(name, User()).groups).is_allowed
+            and not after.decide(*asked, users.get(name, User()).groups).is_allowed
+        ):
+            return principal
+    return None

@@ -1,0 +1,133 @@
+"""Compares, registers and exports schemas. The registry decides whether two schemas are equal."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from ottla.schemas.client import Registered, RegistryClient, RegistryError
+from ottla.schemas.detection import imports_of
+from ottla.schemas.readable import readable
+from ottla.schemas.state import full_name
+from ottla.tools.apply.model import Reference, Subject, SubjectState
+
+
+def latest_schemas(registry: RegistryClient) -> dict[str, Subject]:
+    """A reference to a latest version gets no number, which would differ in another cluster."""
+    latest = {one.subject: one for one in registry.schemas(latestOnly=True, subjectPrefix=":*:")}
+    found = {}
+    for name, schema in latest.items():
+        references = []
+        for used, subject, version in schema.references:
+            target = latest.get(full_name(subject, name))
+            is_implied = target and target.version == version and not re.search(r":\d+$", subject)
+            references.append(Reference(used, subject, None if is_implied else version))
+        text = readable(schema.kind, schema.text)
+        found[name] = Subject(schema.kind, text, tuple(references), _level(registry, name))
+    return found
+
+
+def compare(registry: RegistryClient, wanted: Mapping[str, Subject]) -> dict[str, SubjectState]:
+    found = {}
+    versions: dict[str, int | None] = dict.fromkeys(wanted)
+    for name, subject in wanted.items():
+        try:
+            found[name] = _compare(registry, name, subject, versions)
+        except RegistryError as error:
+            if error.status not in (403, 404, 422):
+                raise
+            found[name] = SubjectState(refusal=str(error))
+        versions[name] = found[name].version
+    return found
+
+
+def register(
+    registry: RegistryClient, name: str, subject: Subject, versions: Mapping[str, int | None]
+) -> int:
+    """Return the schema's version."""
+    body = _body(subject, _references(registry, name, subject, versions))
+    found = registry.object("POST", "subjects", name, "versions", body=body)
+    if not found.get("version"):  # older registries return only the id
+        found = registry.object("POST", "subjects", name, body=body)
+    return int(found["version"])
+
+
+def _compare(
+    registry: RegistryClient, name: str, subject: Subject, versions: Mapping[str, int | None]
+) -> SubjectState:
+    level = _level(registry, name) if subject.compatibility else None
+    references = _references(registry, name, subject, versions)
+    latest = _version(registry, name)
+    # An exported schema lacks the metadata and the rules, which a look-up would compare.
+    if latest and (subject.kind, subject.text) == (latest.kind, readable(latest.kind, latest.text)):
+        declared = references[: len(subject.references)]
+        if set(latest.references) == set(declared):
+            return SubjectState(latest.version, latest.version, level)
+    for one in references:
+        target = full_name(one.subject, name)
+        is_pending = target in versions and versions[target] is None
+        if is_pending and not (one.version and _version(registry, target, one.version)):
+            return SubjectState(compatibility=level)
+    body = _body(subject, references)
+    if latest and (same := _optional(registry, "POST", "subjects", name, body=body)):
+        return SubjectState(int(same["version"]), latest.version, level)
+    path = ("compatibility", "subjects", name, "versions")
+    verdict = registry.object("POST", *path, body=body, verbose=True)
+    if verdict.get("is_compatible") or (latest and level != subject.compatibility):
+        return SubjectState(compatibility=level)
+    reasons = "; ".join(map(str, verdict.get("messages") or ["the schema is incompatible"]))
+    return SubjectState(compatibility=level, refusal=reasons)
+
+
+def _references(
+    registry: RegistryClient, name: str, subject: Subject, versions: Mapping[str, int | None]
+) -> list[Reference]:
+    """The declared references, and then the Protobuf imports that name a subject.
+
+    A reference has no version if its schema is in the file and not yet registered.
+    """
+    found = []
+    imports = imports_of(subject.kind, subject.text) - {one.name for one in subject.references}
+    for one in (*subject.references, *(Reference(path, path, None) for path in sorted(imports))):
+        target = full_name(one.subject, name)
+        try:
+            if one.version is None:
+                version = (
+                    versions[target] if target in versions else registry.version(target).version
+                )
+                one = one._replace(version=version)
+            found.append(one)
+        except RegistryError as error:
+            if one.name not in imports or error.status not in (403, 404):
+                raise
+    return found
+
+
+def _body(subject: Subject, references: list[Reference]) -> dict[str, Any]:
+    listed = [one._asdict() for one in references]
+    return {"schema": subject.text, "schemaType": subject.kind, "references": listed}
+
+
+def _level(registry: RegistryClient, name: str) -> str | None:
+    return _optional(registry, "GET", "config", name).get("compatibilityLevel")
+
+
+def _version(registry: RegistryClient, name: str, version: int | None = None) -> Registered | None:
+    try:
+        return registry.version(name, version)
+    except RegistryError as error:
+        if error.status != 404:
+            raise
+        return None
+
+
+def _optional(
+    registry: RegistryClient, method: str, *path: str, body: Any = None
+) -> dict[str, Any]:
+    try:
+        return registry.object(method, *path, body=body)
+    except RegistryError as error:
+        if error.status != 404:
+            raise
+        return {}

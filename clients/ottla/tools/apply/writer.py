@@ -1,0 +1,119 @@
+"""Writes the state of a cluster as a file. Equal states produce equal text. Pure."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Collection, Mapping
+from typing import Any
+
+import yaml
+
+from ottla.core.acl_words import as_json, command
+from ottla.core.acls import Acl
+from ottla.core.units import setting_text
+from ottla.tools.apply.model import ENTITY_KEYS, SECTIONS, Entity, Settings, State, Subject
+from ottla.tools.apply.rights import parse_right
+from ottla.tools.apply.yaml_nodes import PASTED_CHARACTERS
+
+
+class _Dumper(yaml.SafeDumper):
+    """Writes text of several lines as a block, and indents lists."""
+
+    def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
+        if not value.replace("\n", "").isprintable() or value.startswith(PASTED_CHARACTERS):
+            style = '"'
+        elif "\n" in value:
+            style = "|" if value == value.strip() else '"'
+        return super().represent_scalar(tag, value, style)
+
+    def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:
+        super().increase_indent(flow, False)
+
+
+def export_document(state: State, sections: Collection[str] = SECTIONS) -> dict[str, object]:
+    contents = {
+        "settings": _settings(state.settings),
+        "topics": {
+            name: _without_empty(
+                {
+                    "partitions": topic.partitions,
+                    "replication-factor": topic.replication_factor,
+                    "settings": _settings(topic.settings),
+                }
+            )
+            for name, topic in sorted(state.topics.items())
+            if name not in state.internal_topics
+        },
+        "consumer-groups": {
+            name: {"settings": _settings(own)} for name, own in sorted(state.groups.items()) if own
+        },
+        "users": {
+            name: _without_empty({"groups": sorted(user.groups)})
+            for name, user in sorted(state.users.items())
+        },
+        "rights": [_right(one) for one in sorted(state.rights, key=command)],
+        "quotas": [_quota(one, state.quotas[one]) for one in sorted(state.quotas, key=str)],
+        "schemas": {name: _subject(one) for name, one in sorted(state.schemas.items())},
+    }
+    document = _without_empty({"cluster-id": state.cluster_id})
+    return document | {
+        key: contents[key] for key in SECTIONS if key in sections and key in state.sections
+    }
+
+
+def yaml_text(document: dict[str, object]) -> str:
+    return yaml.dump(
+        document,
+        Dumper=_Dumper,
+        sort_keys=False,
+        allow_unicode=True,
+        explicit_end=True,
+        width=2**30,
+    )
+
+
+def _without_empty(values: Mapping[str, object]) -> dict[str, object]:
+    return {key: value for key, value in values.items() if value}
+
+
+def _settings(settings: Settings) -> dict[str, object]:
+    return {name: _unquoted(setting_text(name, settings[name])) for name in sorted(settings)}
+
+
+def _unquoted(text: str) -> object:
+    if re.fullmatch("0|-?[1-9][0-9]{0,18}", text):
+        return int(text)
+    return {"true": True, "false": False}.get(text, text)
+
+
+def _right(acl: Acl) -> object:
+    """Other clients can store entries that `ottla acl` cannot spell."""
+    with contextlib.suppress(ValueError):
+        if parse_right(command(acl)) == [acl]:
+            return command(acl)
+    return as_json(acl)
+
+
+def _quota(entity: Entity, limits: Mapping[str, float]) -> dict[str, object]:
+    found: dict[str, object] = {}
+    for kind, name in entity:
+        key = ENTITY_KEYS[kind]
+        found |= {f"any-{key}": True} if name is None else {key: name}
+    return found | {
+        key: int(one) if one.is_integer() else one for key, one in sorted(limits.items())
+    }
+
+
+def _subject(subject: Subject) -> dict[str, object]:
+    return _without_empty(
+        {
+            "type": subject.kind.lower(),
+            "compatibility": subject.compatibility,
+            "references": {
+                one.name: f"{one.subject}:{one.version}" if one.version else one.subject
+                for one in subject.references
+            },
+            "schema": subject.text,
+        }
+    )

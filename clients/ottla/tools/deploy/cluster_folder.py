@@ -1,0 +1,309 @@
+"""The administrator's folder of a cluster. These files cannot be made again:
+
+    machines.json            the plan
+    history                  a random id for each change, by which a machine detects an old copy
+    settings.toml            the administrator's settings, of all machines and of single ones
+    environment, files/      for all machines
+    authority/               a folder of `ottla certs`; the certificate of node 1 is node-1.pem
+    clients/admin.password, clients/metrics.token
+
+Every command writes the others anew, so running it again completes a command that was interrupted:
+
+    machines/HOST/           see machine_folder.py
+    client.toml, clients/    as in a local cluster (local/secure_files.py)
+"""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import shutil
+import tomllib
+from collections.abc import Iterator, Mapping
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Any, Final
+
+from cryptography import x509
+
+from ottla.client.cluster_settings import CLIENT_FILE, read_secret
+from ottla.core.certificates import issuing
+from ottla.core.certificates.folder import CertificateFolder
+from ottla.core.certificates.names import NODE_AUTHORITY, REVOKED, NodeNames, identity
+from ottla.core.errors import ConfigError
+from ottla.core.private_files import ignore_in_git, replace_file
+from ottla.core.text_files import read_text_file
+from ottla.tools.deploy.machine_folder import (
+    ENVIRONMENT,
+    FILES,
+    MANIFEST,
+    NODE_SETTINGS,
+    PASSWORD,
+    MachineFolder,
+    Manifest,
+    checksum,
+    damaged,
+    files_below,
+    read_json,
+    to_json,
+)
+from ottla.tools.deploy.plan import CONFIG_FOLDER, FIRST_SETTINGS, Machine, Plan, Settings
+from ottla.tools.deploy.unit import UNIT, unit_text
+from ottla.tools.deploy.variables import NAMING_FILES, parse_variables, variables_text
+from ottla.tools.local.plan import ADMINISTRATOR, HTTP_PORT_DISTANCE, to_toml
+from ottla.tools.local.processes import server_is_installed
+from ottla.tools.local.secure_files import CLIENTS, PASSWORD_FILE, client_files
+
+PLAN: Final = "machines.json"
+SETTINGS: Final = "settings.toml"
+_HISTORY: Final = "history"
+_CHANGES_MAX: Final = 10_000
+_TOKEN_FILE: Final = f"{CLIENTS}/metrics.token"
+_AUTHORITY_VALID: Final = timedelta(days=2 * 3650)
+_SETTINGS_HEADER: Final = """\
+# Settings of all machines. After a change, run 'ottla deploy update'.
+# Settings of node 2 alone follow a line [machine.2] at the end.
+"""
+_NODE_HEADER: Final = (
+    "# Do not edit: 'ottla deploy' writes this from the cluster's settings.toml.\n"
+)
+
+
+class ClusterFolder:
+    """Methods raise ConfigError or OSError. Those that write need `locked`."""
+
+    def __init__(self, path: Path, now: datetime) -> None:
+        self.path = path
+        self._now = now
+        self._authority = CertificateFolder(path / "authority")
+
+    def exists(self) -> bool:
+        return (self.path / PLAN).exists()
+
+    def folder_of(self, machine: Machine) -> Path:
+        return self.path / "machines" / machine.folder_name
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[Plan]:
+        """The plan, which no other command changes meanwhile."""
+        if not self.exists():
+            raise ConfigError(
+                f"there is no cluster in {self.path}; name the folder of 'ottla deploy init' with "
+                "--out"
+            )
+        if self._authority.authority(NODE_AUTHORITY) is None:  # a new one would split the cluster
+            raise ConfigError(f"{self._authority.path} has no authority; restore it from a copy")
+        for folder in (self.path, self._authority.path):
+            folder.chmod(0o700)  # a copy may have lost its modes
+        with CertificateFolder(self.path).locked():
+            try:
+                fields = read_json(self.path / PLAN)
+                fields["machines"] = tuple(Machine(**one) for one in fields["machines"])
+                fields["removed_ids"] = tuple(fields["removed_ids"])
+                plan = Plan(**fields)
+            except (KeyError, TypeError):
+                raise damaged(self.path / PLAN) from None
+            yield plan
+
+    def create(self, plan: Plan, chosen: Settings, environment: Path | None) -> None:
+        """Write a new cluster into an empty folder. After an error, the folder is as before."""
+        files = {
+            SETTINGS: (_SETTINGS_HEADER + to_toml({**FIRST_SETTINGS, **chosen})).encode(),
+            PASSWORD_FILE: f"{secrets.token_urlsafe(24)}\n".encode(),
+            _TOKEN_FILE: f"{secrets.token_urlsafe(24)}\n".encode(),
+            **_environment_files(environment),
+        }
+        is_new = not self.path.exists()
+        if not is_new and not any(self.path.iterdir()):
+            self.path.chmod(0o700)
+        with CertificateFolder(self.path).locked(create=True):
+            if any(self.path.iterdir()):
+                raise ConfigError(f"{self.path} is not empty; choose another folder with --out")
+            try:
+                ignore_in_git(self.path)
+                for name in (CLIENTS, FILES):
+                    (self.path / name).mkdir(mode=0o700)
+                for name, data in files.items():
+                    replace_file(self.path / name, data)
+                self.write(plan)
+                first = MachineFolder.read(self.folder_of(plan.machines[0]))
+                if server_is_installed() and (reason := first.why_refused()):
+                    raise ConfigError(reason)
+            except BaseException:
+                for one in [self.path] if is_new else [*self.path.iterdir()]:
+                    shutil.rmtree(one) if one.is_dir() else one.unlink()
+                raise
+
+    def has(self, chosen: Settings, environment: Path | None) -> bool:
+        """Whether the folder has these arguments of `create`."""
+        files = {} if environment is None else _environment_files(environment)
+        return chosen.items() <= self._read_settings()[0].items() and all(
+            (self.path / name).is_file() and (self.path / name).read_bytes() == data
+            for name, data in files.items()
+        )
+
+    def write(self, plan: Plan, *, revoked: Machine | None = None) -> None:
+        """Store a plan, and write all that follows from it."""
+        # Read the administrator's files first: a mistake in them must not leave half a change.
+        settings = self.node_settings(plan)
+        password = self._secret(PASSWORD_FILE)
+        shared = {
+            f"{FILES}/{name}": file.read_bytes()
+            for name, file in files_below(self.path / FILES).items()
+        } | _environment_files(self.path / ENVIRONMENT)
+        for folder in filter(Path.is_dir, (self.path, self.path / CLIENTS, self.path / FILES)):
+            ignore_in_git(folder)
+        if revoked is not None:
+            self._issue_missing(plan, revoked)  # only a name with a certificate can be revoked
+            issuing.revoke(self._authority, [identity(revoked.node_id)], self._now)
+        replace_file(self.path / PLAN, to_json(plan))
+        self._issue_missing(plan, *plan.machines)
+        shared |= {one: (self._authority.path / one).read_bytes() for one in ("ca.pem", REVOKED)}
+        history = self._record_change()
+        for machine in plan.machines:
+            first_user = {PASSWORD: f"{password}\n".encode()} if machine.is_controller else {}
+            self._write_machine(plan, machine, settings[machine], shared | first_user, history)
+        current = {self.folder_of(one) for one in plan.machines}
+        for manifest in [*self.path.glob(f"machines/*/{MANIFEST}")]:
+            if manifest.parent not in current:
+                shutil.rmtree(manifest.parent)
+        self._write_clients(plan, password, shared["ca.pem"])
+
+    def renew(self, plan: Plan) -> bool:
+        """Renew the certificates of all nodes. Return whether the authority was renewed too."""
+        valid = timedelta(days=plan.certificate_days)
+        return NODE_AUTHORITY in issuing.renew(
+            self._authority,
+            self._now,
+            within=valid,
+            everyone=True,
+            valid=valid,
+            authority_valid=_AUTHORITY_VALID,
+        )
+
+    def node_settings(self, plan: Plan) -> dict[Machine, Settings]:
+        shared, own = self._read_settings()
+        known = [*(one.node_id for one in plan.machines), *plan.removed_ids]
+        if unknown := sorted(own.keys() - map(str, known)):
+            raise ConfigError(
+                f"{self.path / SETTINGS}: [machine.{unknown[0]}] names no node.id; "
+                f"{self.path / PLAN} lists them"
+            )
+        shared = {"http.metrics.token": self._secret(_TOKEN_FILE), **shared}
+        return {
+            one: plan.node_settings(one, {**shared, **own.get(str(one.node_id), {})})
+            for one in plan.machines
+        }
+
+    def _read_settings(self) -> tuple[Settings, dict[str, Settings]]:
+        """The settings of all machines, and those of single ones by node.id."""
+        file = self.path / SETTINGS
+        try:
+            table = tomllib.loads(read_text_file(file))
+        except tomllib.TOMLDecodeError as error:
+            raise ConfigError(f"{file} is not valid TOML: {error}") from None
+        own = table.pop("machine", {})
+        if not isinstance(own, dict) or not all(isinstance(one, dict) for one in own.values()):
+            raise ConfigError(f"{file}: name a machine by its node.id, as in [machine.2]")
+        return _flat(table, file), {name: _flat(one, file) for name, one in own.items()}
+
+    def _secret(self, name: str) -> str:
+        file = self.path / name
+        return read_secret(str(file), warn=lambda _: file.chmod(0o600))
+
+    def _issue_missing(self, plan: Plan, *machines: Machine) -> None:
+        missing = [
+            NodeNames(one.node_id, (identity(one.node_id), one.host))
+            for one in machines
+            if self._authority.certificate(identity(one.node_id)) is None
+        ]
+        if missing:
+            valid = timedelta(days=plan.certificate_days)
+            issuing.create(
+                self._authority,
+                missing,
+                (),
+                self._now,
+                valid=valid,
+                authority_valid=_AUTHORITY_VALID,
+            )
+
+    def _record_change(self) -> list[str]:
+        file = self.path / _HISTORY
+        earlier = read_text_file(file).split() if file.exists() else []
+        history = [*earlier, secrets.token_hex(8)][-_CHANGES_MAX:]
+        replace_file(file, "".join(f"{one}\n" for one in history).encode())
+        return history
+
+    def _write_machine(
+        self,
+        plan: Plan,
+        machine: Machine,
+        settings: Settings,
+        others: Mapping[str, bytes],
+        history: list[str],
+    ) -> None:
+        files = {
+            NODE_SETTINGS: (_NODE_HEADER + to_toml(settings)).encode(),
+            UNIT: unit_text(settings).encode(),
+            "node.key": self._authority.file(identity(machine.node_id), "key").read_bytes(),
+            "node.pem": self._authority.file(identity(machine.node_id), "pem").read_bytes(),
+            **others,
+        }
+        certificate = x509.load_pem_x509_certificate(files["node.pem"])
+        manifest = Manifest(
+            cluster_id=plan.cluster_id,
+            node_id=machine.node_id,
+            host=machine.host,
+            history=history,
+            valid_from_timestamp_ms=int(certificate.not_valid_before_utc.timestamp() * 1000),
+            valid_until_timestamp_ms=int(certificate.not_valid_after_utc.timestamp() * 1000),
+            checksums={name: checksum(data) for name, data in files.items()},
+        )
+        MachineFolder(manifest, files).write(self.folder_of(machine))
+
+    def _write_clients(self, plan: Plan, password: str, authority: bytes) -> None:
+        hosts = [one.host for one in plan.machines]
+        bootstrap = ",".join(str(plan.address(host)) for host in hosts)
+        urls = ",".join(f"https://{plan.address(host, HTTP_PORT_DISTANCE)}" for host in hosts)
+        folder = self.path.absolute() / CLIENTS
+        replace_file(folder / "ca.pem", authority, 0o644)
+        for name, text in client_files(bootstrap, urls, password, str(folder / "ca.pem")).items():
+            replace_file(folder / name, text.encode())
+        connection = {
+            "bootstrap": bootstrap,
+            "user": ADMINISTRATOR,
+            "password_file": PASSWORD_FILE,
+            "tls_ca": f"{CLIENTS}/ca.pem",
+        }
+        replace_file(self.path / CLIENT_FILE, to_toml(connection).encode())
+
+
+def _environment_files(file: Path | None) -> dict[str, bytes]:
+    """The variables of a file, and the key files that they name, by their names in a folder."""
+    if file is None:
+        return {ENVIRONMENT: b""}
+    variables, files = parse_variables(read_text_file(file), str(file)), {}
+    for variable in NAMING_FILES:
+        if (value := variables.get(variable)) and not Path(value).is_relative_to(CONFIG_FOLDER):
+            name = f"{FILES}/{variable.lower()}"
+            try:
+                files[name] = (file.parent / Path(value).expanduser()).read_bytes()
+            except OSError as error:  # the value may be a key in place of a path
+                raise ConfigError(
+                    f"{file}: cannot read the file that {variable} names: {error.strerror}"
+                ) from None
+            variables[variable] = str(CONFIG_FOLDER / name)
+    return {ENVIRONMENT: variables_text(variables).encode(), **files}
+
+
+def _flat(table: Mapping[str, Any], file: Path, prefix: str = "") -> dict[str, Any]:
+    """TOML reads a name with dots as nested tables, unless it has quotes."""
+    flat: dict[str, Any] = {}
+    for key, value in table.items():
+        name = prefix + key
+        found = _flat(value, file, f"{name}.") if isinstance(value, dict) else {name: value}
+        if twice := flat.keys() & found.keys():
+            raise ConfigError(f"{file} sets {min(twice)} twice; remove one line")
+        flat |= found
+    return flat

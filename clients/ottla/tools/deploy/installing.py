@@ -1,0 +1,313 @@
+"""Installs the folder of a machine, and starts its node.
+
+    /etc/ottla/            the folder's files; root writes them, and the service reads them
+    /etc/ottla/started     a checksum of all that the node reads only when it starts
+    /etc/ottla/folders     the data folders that were prepared for the node, one a line
+    /etc/systemd/system/   ottla.service, and ottla.service.d/10-program.conf
+
+Each step can be repeated, so a second run completes one that was interrupted. No step deletes data.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+import time
+import tomllib
+from collections.abc import Callable, Collection, Iterator
+from pathlib import Path
+from typing import Final
+
+from ottla import __version__
+from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.operating_system import IS_POSIX, lock_file
+from ottla.core.private_files import IGNORE_FILE, ignore_in_git, replace_file
+from ottla.tools.deploy import preflight, service
+from ottla.tools.deploy.checks import Check
+from ottla.tools.deploy.machine_folder import (
+    ENVIRONMENT,
+    FILES,
+    MANIFEST,
+    NODE_SETTINGS,
+    PASSWORD,
+    MachineFolder,
+    Manifest,
+    checksum,
+    to_json,
+)
+from ottla.tools.deploy.plan import (
+    CONFIG_FOLDER,
+    CONTROLLER_ADDRESSES,
+    DATA_FOLDER,
+    archive_folder,
+    data_folders,
+)
+from ottla.tools.deploy.unit import UNIT, USER, drop_in_text, is_hidden
+from ottla.tools.local.plan import ADMINISTRATOR
+from ottla.tools.local.processes import server_command, server_is_installed
+
+if IS_POSIX:
+    import grp
+    import pwd
+
+USER_ID: Final = 60920
+"""The same on all machines, which may share an archive by NFS. Neither useradd nor systemd assigns
+this number."""
+_UNIT_FILE: Final = Path("/etc/systemd/system", UNIT)
+_DROP_IN: Final = Path(f"{_UNIT_FILE}.d", "10-program.conf")
+_STARTED: Final = CONFIG_FOLDER / "started"
+_FOLDERS: Final = CONFIG_FOLDER / "folders"
+_LOCK: Final = Path("/run/ottla-deploy.lock")
+
+Report = Callable[[str], None]
+
+
+def install(
+    folder: MachineFolder, ignored: Collection[Check], wait_seconds: float, report: Report
+) -> None:
+    """OttlaError: a check refuses the folder, or the node does not become ready."""
+    with _locked():
+        installed = _installed()
+        _check(folder, installed, ignored)
+        drop_in = drop_in_text(server_command(), preflight.program_folders())
+        wanted = _start_checksum(folder, drop_in)
+        is_running = service.invocation() is not None
+        keeps_running = is_running and _STARTED.exists() and _STARTED.read_bytes() == wanted
+        if is_running and not keeps_running and Check.OK_TO_STOP not in ignored:
+            _wait_until_ok_to_stop(folder, wait_seconds, report)
+        user = _service_user()
+        if (archive := archive_folder(folder.settings)) is not None:
+            _prepare_archive(archive, user, is_required=Check.ARCHIVE not in ignored)
+        if not keeps_running:
+            _STARTED.unlink(missing_ok=True)
+        _write_files(folder, installed, drop_in, user)
+        _prepare_data(folder, user)
+        service.run("systemctl", "daemon-reload")
+        service.run("systemctl", "enable", UNIT)
+        if keeps_running:
+            report("Installed. The node needs no restart.")
+        else:
+            report(f"Installed. {'Restarting' if is_running else 'Starting'} {UNIT}.")
+            service.restart()
+            replace_file(_STARTED, wanted)
+    _wait_until_ready(folder, wait_seconds, report)
+
+
+def uninstall(*, execute: bool) -> Manifest | None:
+    """Stop the node, and delete what `install` has written to /etc. None: nothing is installed."""
+    with _locked():
+        installed = _installed()
+        if installed is None or not execute:
+            return installed
+        if _UNIT_FILE.exists():
+            service.run("systemctl", "disable", "--now", UNIT)
+        copied = _places([*installed.checksums, MANIFEST]).values()
+        for file in (_DROP_IN, _STARTED, _FOLDERS, *copied):
+            file.unlink(missing_ok=True)
+        service.run("systemctl", "daemon-reload")
+        for folder in (_DROP_IN.parent, CONFIG_FOLDER / FILES, CONFIG_FOLDER):
+            if folder.exists() and preflight.is_empty(folder, but=[folder / IGNORE_FILE]):
+                (folder / IGNORE_FILE).unlink(missing_ok=True)
+                folder.rmdir()
+        return installed
+
+
+@contextlib.contextmanager
+def _locked() -> Iterator[None]:
+    if not Path("/run/systemd/system").is_dir():
+        raise ConfigError("this machine does not run systemd, which this command needs")
+    if os.geteuid() != 0:
+        raise ConfigError("only root can change a service; run this command with sudo")
+    with open(os.open(_LOCK, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as lock:
+        try:
+            lock_file(lock.fileno())
+        except BlockingIOError:
+            raise OttlaError("another 'ottla deploy' runs on this machine; wait for it") from None
+        yield
+
+
+def _installed() -> Manifest | None:
+    return Manifest.read(CONFIG_FOLDER) if (CONFIG_FOLDER / MANIFEST).exists() else None
+
+
+def _places(names: Collection[str]) -> dict[str, Path]:
+    """Where the files of a folder are installed."""
+    kept = (name for name in names if name != PASSWORD)
+    return {name: _UNIT_FILE if name == UNIT else CONFIG_FOLDER / name for name in kept}
+
+
+def _check(folder: MachineFolder, installed: Manifest | None, ignored: Collection[Check]) -> None:
+    new, data = folder.manifest, data_folders(folder.settings)
+    if installed and (installed.cluster_id, installed.node_id) != (new.cluster_id, new.node_id):
+        raise ConfigError(
+            f"this machine is node {installed.node_id} ({installed.host}) of cluster "
+            f"{installed.cluster_id}, and the folder is for node {new.node_id} ({new.host}) of "
+            f"cluster {new.cluster_id}; install its own folder, or first run 'ottla deploy "
+            "uninstall'"
+        )
+    archive = archive_folder(folder.settings)
+    faults: dict[Check, Callable[[], str | None]] = {
+        Check.HOST: lambda: preflight.host_fault(new.host),
+        Check.AGE: lambda: preflight.age_fault(new, installed),
+        Check.DISK: lambda: preflight.disk_fault(_used_folders(), data),
+        Check.EDITS: lambda: _edits_fault(new, installed),
+        Check.ARCHIVE: lambda: None if archive is None else preflight.archive_fault(archive, data),
+    }
+    for check, find in faults.items():
+        if check not in ignored and (fault := find()):
+            raise ConfigError(check.refusal(fault))
+    if not server_is_installed():
+        raise ConfigError(
+            "the package ottla-server is missing; install it into the virtual environment of "
+            "'ottla', and not with pip's --user"
+        )
+    if fault := (
+        preflight.certificate_fault(new, int(time.time() * 1000))
+        or preflight.data_fault(data, new)
+        or preflight.program_fault(preflight.program_folders())
+    ):
+        raise ConfigError(fault)
+    if fault := folder.why_refused():
+        raise ConfigError(f"{fault}. Correct the cluster's folder, and run 'ottla deploy update'")
+
+
+def _used_folders() -> list[Path]:
+    return [*map(Path, _FOLDERS.read_text("utf-8").splitlines())] if _FOLDERS.exists() else []
+
+
+def _edits_fault(new: Manifest, installed: Manifest | None) -> str | None:
+    for name, file in _places(new.checksums).items():
+        known = (new.checksums[name], installed.checksums.get(name) if installed else None)
+        if file.exists() and checksum(file.read_bytes()) not in known:
+            return (
+                f"{file} was edited on this machine, and would be overwritten; make the change in "
+                "the cluster's folder, or with 'systemctl edit ottla'"
+            )
+    return None
+
+
+def _start_checksum(folder: MachineFolder, drop_in: str) -> bytes:
+    """It leaves out the certificates, which a node reads again while it runs."""
+    settings = [one for one in folder.settings.items() if one[0] not in CONTROLLER_ADDRESSES]
+    files = [
+        (name, value)
+        for name, value in folder.manifest.checksums.items()
+        if name in (UNIT, ENVIRONMENT) or name.startswith(f"{FILES}/")
+    ]
+    return checksum(repr((__version__, drop_in, sorted(settings), sorted(files))).encode()).encode()
+
+
+def _service_user() -> pwd.struct_passwd:
+    with contextlib.suppress(KeyError):
+        return pwd.getpwnam(USER)
+    number, group = [f"--uid={USER_ID}"], "--user-group"
+    with contextlib.suppress(KeyError):
+        pwd.getpwuid(USER_ID)
+        number = []
+    with contextlib.suppress(KeyError):
+        group = f"--gid={grp.getgrnam(USER).gr_gid}"
+    home = (f"--home-dir={DATA_FOLDER}", "--no-create-home")
+    service.run("useradd", "--system", *number, group, *home, "--shell=/usr/sbin/nologin", USER)
+    return pwd.getpwnam(USER)
+
+
+def _prepare_archive(archive: Path, user: pwd.struct_passwd, *, is_required: bool) -> None:
+    with contextlib.suppress(OSError):  # an NFS server may deny this to root
+        if archive.stat().st_uid == 0 and preflight.is_empty(archive):
+            os.chown(archive, user.pw_uid, user.pw_gid)
+    if is_required and not _can_write(user, archive):
+        reason = (
+            f"the user {USER} (uid {user.pw_uid}) cannot write to the archive {archive}; make it "
+            "the owner, with the same uid on every machine"
+        )
+        raise ConfigError(Check.ARCHIVE.refusal(reason))
+
+
+def _can_write(user: pwd.struct_passwd, folder: Path) -> bool:
+    """The service reaches a hidden folder without passing through its parents."""
+    start, path = (folder, ".") if is_hidden(folder) else (Path("/"), f"{folder}/.")
+    groups = os.getgrouplist(USER, user.pw_gid)
+    test = ["/bin/sh", "-c", 'test -w "$0"', path]
+    return not subprocess.call(
+        test, cwd=start, user=user.pw_uid, group=user.pw_gid, extra_groups=groups
+    )
+
+
+def _write_files(
+    folder: MachineFolder, installed: Manifest | None, drop_in: str, user: pwd.struct_passwd
+) -> None:
+    _make_folder(CONFIG_FOLDER)
+    os.chown(CONFIG_FOLDER, 0, user.pw_gid)
+    CONFIG_FOLDER.chmod(0o750)
+    ignore_in_git(CONFIG_FOLDER)  # etckeeper commits /etc
+    for name, file in _places(folder.files).items():
+        _make_folder(file.parent)
+        mode, group_id = (0o644, 0) if name == UNIT else (0o640, user.pw_gid)
+        replace_file(file, folder.files[name], mode, group_id=group_id)
+    if installed is not None:
+        for file in _places(installed.checksums.keys() - folder.files.keys()).values():
+            file.unlink(missing_ok=True)
+    _make_folder(_DROP_IN.parent)
+    replace_file(_DROP_IN, drop_in.encode(), 0o644)
+    replace_file(CONFIG_FOLDER / MANIFEST, to_json(folder.manifest))
+
+
+def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
+    """Formatting stores only salted keys of the password. It is safe on a replaced disk too: with
+    auto-join, the controllers create a cluster only if all of them are empty."""
+    for one in data_folders(folder.settings):
+        _make_folder(one)
+    metadata = Path(folder.settings["metadata.log.dir"])
+    if PASSWORD in folder.files and not (metadata / "voter.mark").exists():
+        os.chown(metadata, user.pw_uid, user.pw_gid)
+        service.run(
+            *server_command(),
+            f"--config={CONFIG_FOLDER / NODE_SETTINGS}",
+            "--format",
+            f"--add-user={ADMINISTRATOR}",
+            "--password-file=/dev/stdin",
+            stdin=folder.files[PASSWORD],
+        )
+    for one in data_folders(folder.settings):
+        owned = filter(Path.exists, (one, one / "voter.mark"))
+        if any(path.stat().st_uid != user.pw_uid for path in owned):
+            service.run("chown", "-R", f"{user.pw_uid}:{user.pw_gid}", str(one.resolve()))
+            one.chmod(0o700)
+    replace_file(_FOLDERS, "".join(f"{one}\n" for one in data_folders(folder.settings)).encode())
+
+
+def _make_folder(folder: Path) -> None:
+    """The service can enter each new folder, whatever root's umask is."""
+    if not folder.exists():
+        _make_folder(folder.parent)
+        folder.mkdir()
+        folder.chmod(0o755)
+
+
+def _wait_until_ok_to_stop(folder: MachineFolder, seconds: float, report: Report) -> None:
+    running = folder.settings
+    with contextlib.suppress(OSError, ValueError):
+        running |= tomllib.loads((CONFIG_FOLDER / NODE_SETTINGS).read_text("utf-8"))
+    if reasons := service.wait_for("ok-to-stop", running, seconds, report):
+        reason = (
+            f"nothing was installed, since the node needs a restart and may not stop: {reasons}"
+        )
+        raise OttlaError(Check.OK_TO_STOP.refusal(reason))
+
+
+def _wait_until_ready(folder: MachineFolder, seconds: float, report: Report) -> None:
+    node, settings = f"Node {folder.manifest.node_id}", folder.settings
+    is_serving = not service.wait_for("serving", settings, 0, report)
+    if not is_serving and (absent := service.absent_controllers(settings)):
+        report(
+            f"{node} runs, and waits for {', '.join(map(str, absent))}. Install the other "
+            "machines. If they run already, check the firewall."
+        )
+    elif not (reasons := service.wait_for("ready", settings, seconds, report)):
+        report(f"{node} is ready.")
+    elif seconds:
+        raise OttlaError(
+            f"the node runs, but is not ready yet: {reasons}. Run this command again to wait "
+            "longer; 'journalctl -u ottla' shows the log"
+        )

@@ -1,0 +1,144 @@
+"""The folder that is copied to one machine.
+
+    machine.json         whose folder this is, and the SHA-256 of each other file; written last
+    node.toml            the settings
+    node.pem, node.key   the certificate of this node
+    ca.pem, revoked.crl  which other nodes it accepts
+    ottla.service        the unit
+    environment, files/  the archive's credentials, and further files that settings name
+    admin.password       of a controller, which may create the cluster; it is never installed
+
+Modes and owners of the files do not matter, since copying often loses them.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import tomllib
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+from ottla.core.errors import ConfigError
+from ottla.core.private_files import IGNORE_FILE, ignore_in_git, replace_file
+from ottla.tools.deploy.plan import CONFIG_FOLDER
+from ottla.tools.local.processes import check_settings
+
+VERSION: Final = 1
+MANIFEST: Final = "machine.json"
+NODE_SETTINGS: Final = "node.toml"
+ENVIRONMENT: Final = "environment"
+FILES: Final = "files"
+PASSWORD: Final = "admin.password"
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    cluster_id: str
+    node_id: int
+    host: str
+    history: Sequence[str]
+    """An id for each change of the cluster's folder. The last one has written this folder."""
+    valid_from_timestamp_ms: int
+    valid_until_timestamp_ms: int
+    """Of the certificate. A machine may lack the library that reads it."""
+    checksums: Mapping[str, str]
+
+    @classmethod
+    def read(cls, folder: Path) -> Manifest:
+        try:
+            manifest = cls(**read_json(folder / MANIFEST))
+            if not manifest.history or any(
+                Path(one).is_absolute() or ".." in Path(one).parts for one in manifest.checksums
+            ):
+                raise TypeError
+        except TypeError:
+            raise damaged(folder / MANIFEST) from None
+        return manifest
+
+
+@dataclass(frozen=True, slots=True)
+class MachineFolder:
+    """The content of the folder. `files` are by relative path."""
+
+    manifest: Manifest
+    files: Mapping[str, bytes]
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        return tomllib.loads(self.files[NODE_SETTINGS].decode())
+
+    @classmethod
+    def read(cls, folder: Path) -> MachineFolder:
+        """ConfigError: it is no such folder, or was not copied whole."""
+        if not (folder / MANIFEST).is_file():
+            raise ConfigError(
+                f"{folder} has no {MANIFEST}; name this machine's copy of a folder in "
+                "ottla-cluster/machines/"
+            )
+        manifest, files = Manifest.read(folder), {}
+        if (folder / folder.absolute().name / MANIFEST).exists():
+            raise ConfigError(
+                f"{folder} contains a second copy of itself; delete it, and copy the folder again"
+            )
+        for name, expected in manifest.checksums.items():
+            file = folder / name
+            if not file.is_file() or checksum(data := file.read_bytes()) != expected:
+                raise ConfigError(
+                    f"{file} is missing or was changed; copy the folder again. To change a "
+                    "setting, edit the cluster's settings.toml, and run 'ottla deploy update'"
+                )
+            files[name] = data
+        return cls(manifest, files)
+
+    def write(self, folder: Path) -> None:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        ignore_in_git(folder)
+        for name, data in self.files.items():
+            (folder / name).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            replace_file(folder / name, data)
+        for name in files_below(folder).keys() - self.files.keys():
+            (folder / name).unlink()
+        replace_file(folder / MANIFEST, to_json(self.manifest))
+
+    def why_refused(self) -> str | None:
+        """Why the server would not start with these files. None: it accepts them."""
+        with TemporaryDirectory() as scratch:
+            self.write(Path(scratch))
+            file = Path(scratch, NODE_SETTINGS)
+            text = file.read_text("utf-8").replace(f'"{CONFIG_FOLDER}/', f'"{scratch}/')
+            file.write_text(text, "utf-8")
+            reason = check_settings(file)
+        return reason and reason.replace(f"{scratch}/", "")
+
+
+def files_below(folder: Path) -> dict[str, Path]:
+    found = (one for one in sorted(folder.rglob("*")) if one.is_file() and one.name != IGNORE_FILE)
+    return {str(one.relative_to(folder)): one for one in found}
+
+
+def checksum(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
+
+
+def to_json(value: Any) -> bytes:
+    return json.dumps({"version": VERSION, **asdict(value)}, indent=2).encode() + b"\n"
+
+
+def read_json(file: Path) -> dict[str, Any]:
+    """The fields that `to_json` has written."""
+    try:
+        fields = dict(json.loads(file.read_bytes()))
+        version = fields.pop("version")
+    except (ValueError, TypeError, KeyError):
+        raise damaged(file) from None
+    if version != VERSION:
+        raise ConfigError(f"a newer release of Ottla has written {file}; use that release")
+    return fields
+
+
+def damaged(file: Path) -> ConfigError:
+    return ConfigError(f"{file} is damaged; restore it from a copy")

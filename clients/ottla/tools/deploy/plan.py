@@ -1,0 +1,230 @@
+"""The machines of a cluster, and the settings of their nodes. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any, Final
+
+from ottla.core.addresses import Address
+from ottla.core.certificates.names import REVOKED, first_duplicate, is_address, is_dns_name
+from ottla.core.errors import ConfigError
+from ottla.tools.local.archive import URL_SETTING
+from ottla.tools.local.plan import (
+    ADMINISTRATOR,
+    HTTP_PORT_DISTANCE,
+    INTERNAL_PORT_DISTANCE,
+    RAFT_PORT_DISTANCE,
+)
+
+Settings = Mapping[str, Any]
+
+CONFIG_FOLDER: Final = Path("/etc/ottla")
+DATA_FOLDER: Final = Path("/var/lib/ottla")
+HOST_CHARACTERS_MAX: Final = 253
+
+FIRST_SETTINGS: Final[Settings] = {
+    "default.replication.factor": 3,
+    "min.insync.replicas": 2,
+    "auto.create.topics.enable": False,
+    "max.connections.per.ip": 1000,
+    "ottla.topic.undelete.ms": 86_400_000,
+    "ottla.healing.enable": True,
+    "ottla.verified.email.required": True,
+}
+"""A new cluster's settings.toml begins with these, so a later release does not change them."""
+
+CONTROLLER_ADDRESSES: Final = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
+"""A running node learns the changes of these from the quorum, and needs no restart."""
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    node_id: int
+    host: str
+    is_controller: bool
+    rack: str | None = None
+    replaces: str | None = None
+    """The host that had this `node_id` before."""
+
+    @property
+    def folder_name(self) -> str:
+        """Without the colons of IPv6, which scp and rsync read as the end of a host name."""
+        return self.host.replace(":", "_")
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """All machines. Each method raises ConfigError if the change is not possible."""
+
+    cluster_id: str
+    port: int
+    certificate_days: int
+    machines: tuple[Machine, ...] = ()
+    removed_ids: tuple[int, ...] = ()
+    """No further machine gets these by chance, since the cluster may still know them."""
+
+    @property
+    def controllers(self) -> list[Machine]:
+        return [one for one in self.machines if one.is_controller]
+
+    def address(self, host: str, port_distance: int = 0) -> Address:
+        return Address(host, self.port + port_distance)
+
+    def find(self, host: str) -> Machine | None:
+        return next((one for one in self.machines if one.host == host), None)
+
+    def machine(self, host: str) -> Machine:
+        if found := self.find(host):
+            return found
+        known = ", ".join(one.host for one in self.machines)
+        raise ConfigError(f"{host} is not a machine of this cluster, which has {known}")
+
+    def with_added(self, hosts: Sequence[str], racks: Sequence[str], controllers: int = 0) -> Plan:
+        """The first `controllers` of the hosts get both roles. A known host stays as it is."""
+        if twice := first_duplicate(hosts):
+            raise ConfigError(f"{twice} is named twice; each node needs a machine of its own")
+        if len(racks) != len(hosts) and (racks or any(one.rack for one in self.machines)):
+            raise ConfigError("give --rack once for each host, in the order of the hosts")
+        machines = list(self.machines)
+        reserved = [*self.removed_ids, *(_id_in_name(host) or 0 for host in hosts)]
+        for index, host in enumerate(hosts):
+            if self.find(host):
+                continue
+            taken = [one.node_id for one in machines]
+            node_id = _id_in_name(host)
+            if node_id is None or node_id in taken:
+                node_id = max(*taken, *reserved, 0) + 1
+            _check_name(host, node_id)
+            rack = racks[index] if racks else None
+            machines.append(Machine(node_id, host, index < controllers, rack))
+        return replace(self, machines=tuple(machines))
+
+    def with_replaced(self, old: Machine, host: str, rack: str | None) -> Plan:
+        if host != old.host and self.find(host):
+            raise ConfigError(f"{host} is a machine of this cluster already; name an empty one")
+        _check_name(host, old.node_id)
+        new = replace(old, host=host, rack=rack or old.rack, replaces=old.host)
+        return replace(self, machines=tuple(new if one == old else one for one in self.machines))
+
+    def without(self, old: Machine) -> Plan:
+        if old.is_controller:
+            raise ConfigError(
+                f"{old.host} is a controller, which the quorum needs; 'ottla deploy replace' moves "
+                "its node to another machine"
+            )
+        machines = tuple(one for one in self.machines if one != old)
+        return replace(self, machines=machines, removed_ids=(*self.removed_ids, old.node_id))
+
+    def node_settings(self, machine: Machine, chosen: Settings) -> dict[str, Any]:
+        """The node.toml of a machine, with the settings that the administrator has chosen.
+
+        Nodes bind all interfaces: on the machine itself, its name may lead to loopback.
+        """
+        certificate, key = str(CONFIG_FOLDER / "node.pem"), str(CONFIG_FOLDER / "node.key")
+        fixed = {
+            "node.id": machine.node_id,
+            "cluster.id": self.cluster_id,
+            "process.roles": ["broker", "controller"] if machine.is_controller else ["broker"],
+            "controller.quorum.auto.join.enable": True,
+            "controller.quorum.voters": [
+                f"{one.node_id}@{self.address(one.host, RAFT_PORT_DISTANCE)}"
+                for one in self.controllers
+            ],
+            "controller.quorum.bootstrap.servers": [
+                str(self.address(one.host, INTERNAL_PORT_DISTANCE)) for one in self.controllers
+            ],
+            "advertised.internal.listener": str(self.address(machine.host, INTERNAL_PORT_DISTANCE)),
+            "internal.ssl.certificate.location": certificate,
+            "internal.ssl.key.location": key,
+            "internal.ssl.ca.location": str(CONFIG_FOLDER / "ca.pem"),
+            "internal.ssl.crl.location": str(CONFIG_FOLDER / REVOKED),
+        }
+        if refused := sorted(fixed.keys() & chosen.keys()):
+            raise ConfigError(f"'ottla deploy' sets {refused[0]} itself; remove this setting")
+        settings = {
+            **fixed,
+            "listeners": [f"SASL_SSL://{self.address('')}"],
+            "advertised.listeners": [f"SASL_SSL://{self.address(machine.host)}"],
+            "internal.listener": str(self.address("", INTERNAL_PORT_DISTANCE)),
+            "raft.listener": str(self.address("0.0.0.0", RAFT_PORT_DISTANCE)),  # gRPC adds IPv6
+            "http.listener": str(self.address("", HTTP_PORT_DISTANCE)),
+            "ssl.certificate.location": certificate,
+            "ssl.key.location": key,
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users": f"User:{ADMINISTRATOR}",
+            "broker.rack": machine.rack or f"machine-{machine.node_id}",
+            "log.dirs": [str(DATA_FOLDER / "log")],
+            "metadata.log.dir": str(DATA_FOLDER / "metadata"),
+            **chosen,
+        }
+        if not settings["http.listener"]:
+            raise ConfigError("'ottla deploy' needs http.listener; 127.0.0.1:10092 keeps it local")
+        for folder in written_folders(settings):
+            if not folder.is_absolute() or re.search(r"[\x00-\x1f\"'\\:]", str(folder)):
+                raise ConfigError(
+                    "a folder on the machines must begin with /, and have no quotes, colons or "
+                    f"backslashes; correct {str(folder)!r}"
+                )
+        return settings
+
+
+def parse_host(text: str) -> str:
+    """The one spelling of a DNS name or an IP address. ConfigError: others cannot connect to it."""
+    host = text.strip().lower().removeprefix("[").removesuffix("]").removesuffix(".")
+    if is_address(host):
+        address = ip_address(host)
+        is_local = address.is_loopback or address.is_unspecified or address.is_link_local
+        is_local |= address.is_multicast or "%" in host
+        host = str(address)
+    elif (
+        is_dns_name(host)
+        and len(host) <= HOST_CHARACTERS_MAX
+        and host.isascii()
+        and not host.rpartition(".")[2].isdigit()
+    ):
+        is_local = host.rpartition(".")[2] == "localhost"
+    else:
+        raise ConfigError(
+            f"'{text}' is neither a DNS name nor an IP address; write each host without a user or "
+            "a port, and separate hosts by spaces"
+        )
+    if is_local:
+        raise ConfigError(
+            f"other machines cannot connect to {text}; for a cluster on this machine, run "
+            "'ottla up --secure'"
+        )
+    return host
+
+
+def data_folders(settings: Settings) -> list[Path]:
+    logs = settings["log.dirs"]
+    names = logs if isinstance(logs, list) else str(logs).split(",")
+    return [Path(str(name).strip()) for name in (*names, settings["metadata.log.dir"])]
+
+
+def archive_folder(settings: Settings) -> Path | None:
+    """None: the archive is a bucket, or there is none."""
+    url = str(settings.get(URL_SETTING, "")).removeprefix("file://")
+    return None if not url or "://" in url or ";" in url else Path(url)
+
+
+def written_folders(settings: Settings) -> list[Path]:
+    return [*data_folders(settings), *filter(None, [archive_folder(settings)])]
+
+
+def _id_in_name(host: str) -> int | None:
+    found = re.fullmatch(r"node-(0|[1-9]\d{0,8})", host)
+    return int(found[1]) if found else None
+
+
+def _check_name(host: str, node_id: int) -> None:
+    """The name node-ID in a certificate proves which node calls."""
+    if _id_in_name(host) not in (None, node_id):
+        raise ConfigError(
+            f"this machine gets node.id {node_id}, but a certificate with the name {host} could "
+            "act as another node; name it with its domain, or by its IP address"
+        )

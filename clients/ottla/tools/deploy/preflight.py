@@ -1,0 +1,150 @@
+"""What `ottla deploy install` checks on a machine. Each `…_fault` returns a sentence, or None."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import socket
+import stat
+import sys
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+from ottla.tools.deploy.machine_folder import Manifest
+from ottla.tools.deploy.unit import USER, is_hidden
+
+_MARKS: Final = ("meta.properties", "voter.mark")
+"""The files in which a broker and a controller name the owner of a folder."""
+_LINKS_MAX: Final = 40
+
+
+def host_fault(host: str) -> str | None:
+    """A name belongs to this machine if one of its addresses can be bound."""
+    try:
+        found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+    except OSError:
+        return f"the name {host} does not resolve here; add it to DNS, or to each /etc/hosts"
+    for family, kind, _, _, address in found:
+        with contextlib.suppress(OSError), socket.socket(family, kind) as probe:
+            probe.bind(address)
+            return None
+    return (
+        f"this folder is for {host}, but this machine does not have the address {found[0][4][0]}; "
+        "install each folder on its own machine"
+    )
+
+
+def age_fault(new: Manifest, installed: Manifest | None) -> str | None:
+    """An old folder would admit revoked machines again, and could shorten the retention."""
+    if not installed or new.checksums == installed.checksums:
+        return None
+    if installed.history[-1] in new.history:
+        return None
+    if new.history[-1] in installed.history:
+        return "this folder is older than the installed one; copy the current folder here"
+    return (
+        "this folder comes from an outdated copy of the cluster's folder, and could undo settings "
+        "and revocations; make the change in the current copy"
+    )
+
+
+def certificate_fault(manifest: Manifest, timestamp_ms: int) -> str | None:
+    if timestamp_ms < manifest.valid_from_timestamp_ms:
+        state = "is not valid yet"
+    elif timestamp_ms > manifest.valid_until_timestamp_ms:
+        state = "has expired"
+    else:
+        return None
+    return (
+        f"the certificate in this folder {state}; check the clocks of this machine and of the "
+        "administrator's computer, and run 'ottla deploy update'"
+    )
+
+
+def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
+    """A node that starts without its data takes the place of its real disk in the cluster."""
+    kept = {one.resolve() for one in wanted}
+    for folder in used:
+        has_data = any((folder / name).is_file() for name in _MARKS)
+        if folder.resolve() not in kept:
+            if has_data:
+                return (
+                    f"{folder} has data of this node, and the new settings leave it out; name it "
+                    "again, or stop the node and move the data to the new folder"
+                )
+        elif not has_data and not (folder.exists() and _is_of_service(folder)):
+            return (
+                f"the data of this node is missing from {folder}; mount its disk. Start the node "
+                "empty only if that disk is lost"
+            )
+    return None
+
+
+def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
+    """A node gets only folders that are empty or its own."""
+    for folder in filter(Path.exists, folders):
+        marks = [folder / name for name in _MARKS if (folder / name).is_file()]
+        for mark in marks:
+            fields = dict(re.findall(r"^([\w.]+)=(.*)$", mark.read_text("latin-1"), re.MULTILINE))
+            cluster_id, node_id = fields.get("cluster.id", "?"), fields.get("node.id", "?")
+            if (cluster_id, node_id) != (manifest.cluster_id, str(manifest.node_id)):
+                return (
+                    f"{folder} has the data of node {node_id} of cluster {cluster_id}, and this "
+                    f"folder is for node {manifest.node_id} of cluster {manifest.cluster_id}; "
+                    "install the right folder, or move the data away"
+                )
+        if not marks and not _is_of_service(folder) and not is_empty(folder, but=folders):
+            return f"{folder} has files of another program; move them, or choose another folder"
+    return None
+
+
+def archive_fault(archive: Path, data: Iterable[Path]) -> str | None:
+    """An empty mount point looks like an archive, but no other broker would see its files."""
+    remedy = "mount the same shared folder there on every machine"
+    if not archive.is_dir():
+        return f"the archive {archive} is not a folder; {remedy}"
+    with contextlib.suppress(OSError):  # an NFS server may deny this to root
+        is_empty(archive)  # an automounter mounts when the folder is read
+    existing = (next(filter(Path.exists, (one, *one.parents))) for one in data)
+    if archive.stat().st_dev in {one.stat().st_dev for one in (Path("/"), *existing)}:
+        return f"the archive {archive} is on this machine's own disk; {remedy}"
+    return None
+
+
+def program_folders() -> list[Path]:
+    """The outermost folders that the server's Python reads, with the links that lead there."""
+    named = [*map(Path, (sys.prefix, sys.base_prefix, *sys.path[1:]))]
+    link = Path(sys.executable)
+    for _ in range(_LINKS_MAX):
+        named.append(link.parent)
+        if not link.is_symlink():
+            break
+        link = Path(os.path.normpath(link.parent / link.readlink()))
+    present = [one for one in named if one.is_absolute() and one.is_dir()]
+    folders = {*present, *(one.resolve() for one in present)}
+    return sorted(one for one in folders if folders.isdisjoint(one.parents))
+
+
+def program_fault(folders: Iterable[Path]) -> str | None:
+    for folder in folders:
+        for one in [folder] if is_hidden(folder) else [folder, *folder.parents]:
+            if not one.stat().st_mode & stat.S_IXOTH:
+                return (
+                    f"the user {USER} cannot run Ottla, because {one} is private; run "
+                    f"'chmod {'-R o+rX' if one == folder else 'o+x'} {one}', or install Ottla in "
+                    "/opt with umask 022"
+                )
+    return None
+
+
+def is_empty(folder: Path, but: Sequence[Path] = ()) -> bool:
+    return all(one.name == "lost+found" or one in but for one in folder.iterdir())
+
+
+def _is_of_service(folder: Path) -> bool:
+    try:
+        return folder.owner() == USER
+    except KeyError:
+        return False

@@ -1,0 +1,122 @@
+"""The node as systemd and its health routes show it."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import re
+import socket
+import subprocess
+import time
+from collections.abc import Callable
+from typing import Final
+
+from ottla.core.addresses import Address
+from ottla.core.errors import OttlaError
+from ottla.tools.deploy.plan import Settings
+from ottla.tools.deploy.unit import UNIT
+from ottla.tools.local.plan import EVERYWHERE
+from ottla.tools.local.processes import node_environment
+
+COMMAND_SECONDS_MAX: Final = 600.0
+RESPONSE_SECONDS_MAX: Final = 5.0
+CONNECT_SECONDS_MAX: Final = 2.0
+_POLL_SECONDS: Final = 0.5
+_BODY_BYTES_MAX: Final = 1 << 20
+
+
+def run(*command: str, stdin: bytes = b"") -> str:
+    """The output of a program. OttlaError: it has failed."""
+    environment = node_environment()
+    environment["PATH"] = f"{environment.get('PATH', '/usr/bin')}:/usr/sbin:/sbin"  # after `su`
+    try:
+        done = subprocess.run(
+            command, input=stdin, capture_output=True, env=environment, timeout=COMMAND_SECONDS_MAX
+        )
+    except subprocess.TimeoutExpired as error:
+        raise OttlaError(str(error)) from None
+    if done.returncode:
+        reason = done.stderr.decode(errors="replace").strip()
+        raise OttlaError(f"'{' '.join(command)}' failed: {reason}")
+    return done.stdout.decode(errors="replace")
+
+
+def invocation() -> str | None:
+    """systemd's id of the present run of the node. None: the node does not run."""
+    shown = run("systemctl", "show", "--property=MainPID,InvocationID", UNIT)
+    state = dict(line.split("=", 1) for line in shown.splitlines())
+    return None if state["MainPID"] == "0" else state["InvocationID"]
+
+
+def restart() -> None:
+    try:
+        run("systemctl", "restart", UNIT)
+    except OttlaError:
+        raise _ended() from None
+
+
+def accepts_connections(address: Address) -> bool:
+    try:
+        socket.create_connection(address, CONNECT_SECONDS_MAX).close()
+    except OSError:
+        return False
+    return True
+
+
+def absent_controllers(settings: Settings) -> list[Address]:
+    """The other controllers to which this machine cannot connect."""
+    voters = dict(one.split("@") for one in settings["controller.quorum.voters"])
+    voters.pop(str(settings["node.id"]), None)
+    return [one for one in map(_address, voters.values()) if not accepts_connections(one)]
+
+
+def wait_for(route: str, settings: Settings, seconds: float, report: Callable[[str], None]) -> str:
+    """Wait until /health/`route` returns 200. Return why it does not, or an empty text.
+
+    OttlaError: the node has ended meanwhile.
+    """
+    deadline, first, is_reported = time.monotonic() + seconds, invocation(), False
+    while reasons := _reasons(route, settings):
+        if first is None or invocation() != first:
+            raise _ended()
+        if time.monotonic() >= deadline:
+            break
+        if not is_reported:
+            report(f"Waiting up to {seconds:g} s until the node is {route}: {reasons}")
+            is_reported = True
+        time.sleep(_POLL_SECONDS)
+    return reasons
+
+
+def _reasons(route: str, settings: Settings) -> str:
+    host, port = _address(settings["http.listener"])
+    if host in EVERYWHERE:
+        host = "::1" if ":" in host else "127.0.0.1"
+    connection = http.client.HTTPConnection(host, port, timeout=RESPONSE_SECONDS_MAX)
+    try:
+        connection.request("GET", f"/health/{route}")
+        response = connection.getresponse()
+        if response.status == http.client.OK:
+            return ""
+        body = json.loads(response.read(_BODY_BYTES_MAX))
+        problems = [f"{one['cause']}: {one['remedy']}" for one in body.get("problems", ())]
+        return "; ".join([*problems, *body["reasons"]][:3]) or f"status {response.status}"
+    except (OSError, http.client.HTTPException, ValueError, KeyError):
+        return f"it does not respond at {Address(host, port)}"
+    finally:
+        connection.close()
+
+
+def _address(text: str) -> Address:
+    host, _, port = text.rpartition(":")
+    return Address(host.strip("[]"), int(port))
+
+
+def _ended() -> OttlaError:
+    log = run("journalctl", "--unit", UNIT, "--lines=10", "--output=cat", "--no-pager")
+    state = "has ended"
+    if re.search(r"^error: .* has the same node\.id", log, re.MULTILINE):
+        # It would retry until the other node restarts, and then take its place with an empty disk.
+        run("systemctl", "disable", "--now", UNIT)
+        state = "is disabled, because another machine has its node.id"
+    return OttlaError(f"the node {state}; these are the last lines of its log:\n{log.rstrip()}")

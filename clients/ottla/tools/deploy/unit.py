@@ -1,0 +1,87 @@
+"""The systemd unit of a node. Pure.
+
+The unit is written with the machine's folder. Only the machine knows where Ottla is installed, so
+`ottla deploy install` adds that in a drop-in.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+from ottla.tools.deploy.plan import CONFIG_FOLDER, Settings, data_folders, written_folders
+
+UNIT: Final = "ottla.service"
+USER: Final = "ottla"
+_HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
+_READ_ONLY: Final = ("/usr", "/etc")
+_HEADER: Final = "# Written by 'ottla deploy'. Put changes into a drop-in: systemctl edit ottla"
+
+
+def unit_text(settings: Settings) -> str:
+    """The node waits for its own disks, but not for the archive: it can serve without that."""
+    writable = "".join(
+        f"BindPaths=-{_quoted(folder)}\n"
+        for folder in written_folders(settings)
+        if any(map(folder.is_relative_to, (*_HIDDEN, *_READ_ONLY)))
+    )
+    return f"""\
+{_HEADER}
+[Unit]
+Description=Ottla node {settings["node.id"]}
+Wants=network-online.target
+After=network-online.target remote-fs.target time-sync.target
+RequiresMountsFor={" ".join(map(_quoted, data_folders(settings)))}
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+ExecStart=/usr/bin/env ottla-server --config {CONFIG_FOLDER}/node.toml
+ExecReload=/bin/sh -c "kill -HUP $MAINPID"
+EnvironmentFile={CONFIG_FOLDER}/environment
+SyslogIdentifier=ottla
+User={USER}
+LogsDirectory=ottla
+LogsDirectoryMode=0700
+Restart=always
+RestartSec=2
+# Wrong settings
+RestartPreventExitStatus=2
+KillMode=mixed
+# The node replaces a child process that the kernel has ended.
+OOMPolicy=continue
+
+CapabilityBoundingSet=
+NoNewPrivileges=yes
+PrivateDevices=yes
+PrivateTmp=yes
+ProtectControlGroups=yes
+ProtectHome=tmpfs
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+ProtectSystem=full
+RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK AF_UNIX
+RestrictNamespaces=yes
+{writable}
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def drop_in_text(command: Sequence[str], program_folders: Iterable[Path]) -> str:
+    """Of a home folder, the service sees only `program_folders`, even if the home is private."""
+    start = " ".join(map(_quoted, [*command, "--config", f"{CONFIG_FOLDER}/node.toml"]))
+    lines = [_HEADER, "[Service]", "ExecStart=", f"ExecStart={start}"]
+    lines += [f"BindReadOnlyPaths=-{_quoted(one)}" for one in program_folders if is_hidden(one)]
+    return "\n".join(lines) + "\n"
+
+
+def is_hidden(path: Path) -> bool:
+    """Whether the service sees this path only if the unit names it."""
+    return any(map(path.is_relative_to, _HIDDEN))
+
+
+def _quoted(word: str | Path) -> str:
+    escaped = str(word).replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
+    return f'"{escaped}"'

@@ -1,0 +1,268 @@
+"""The checklist of docs/deploy/production.md, as far as a client can check it. Pure.
+
+A setting that a broker does not report, as in another release or in Apache Kafka, is not judged.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
+from typing import Final
+
+from ottla.core.problems import NAMES_MAX, named
+from ottla.tools.local.doctor import ClusterFacts, Diagnosis, Finding, backup_hints, machine_of
+from ottla.tools.local.reachability import is_loopback
+
+UNCLEAN: Final = "unclean.leader.election.enable"
+_COPIES: Final = 3
+_OWN_SETTINGS: Final = re.compile(
+    r"(node|broker)\.(id|rack)|process\.roles|controller\.quorum\..*|ottla\.broker\..*"
+    r"|.*listeners?|http\.advertised\.url|http\.allowed\.hosts|.*\.(dirs?|files?|location)"
+    r"|log\.(level|format)|(audit\.)?log\.file\..*|.*\.throttled\.rate|ottla\.memory\.limit\.bytes"
+)
+"""Settings that are expected to differ: identities, addresses, paths, logging and throttles."""
+
+
+def _setting(
+    facts: ClusterFacts, name: str, is_wrong: Callable[[str], bool], effect: str, remedy: str
+) -> Iterator[Finding]:
+    brokers: dict[str, list[int]] = {}
+    for broker_id, settings in facts.settings.items():
+        if name in settings and is_wrong(settings[name]):
+            brokers.setdefault(settings[name], []).append(broker_id)
+    for value, ids in brokers.items():
+        yield Finding(f"{name} is {value or 'not set'} on {_brokers(ids)}, so {effect}", remedy)
+
+
+def _is(*values: str) -> Callable[[str], bool]:
+    return lambda value: value in values
+
+
+def _brokers(ids: Iterable[int]) -> str:
+    return f"broker {', '.join(map(str, sorted(ids)))}"
+
+
+def _topics(names: Collection[str]) -> str:
+    return named("topic", sorted(names, key=lambda name: (name.startswith("_"), name)))
+
+
+def _machines(facts: ClusterFacts) -> Iterator[Finding]:
+    count = len({machine_of(place.host) for place in facts.places.values()})
+    stopped = {replica for one in facts.partitions for replica in one.replicas} - {*facts.places}
+    if count + len(stopped) < _COPIES:
+        where = "one machine" if count == 1 else f"{count} machines"
+        yield Finding(f"the brokers run on {where}", "run brokers on three or more")
+    machines = [machine_of(host) for host in facts.voter_hosts]
+    if machines and 2 * max(map(machines.count, machines)) >= len(machines):
+        yield Finding(
+            "the loss of one machine stops the quorum",
+            "run three or five controllers on separate machines",
+        )
+    if others := [i for i, host in facts.hosts.items() if host.platform != "linux"]:
+        yield Finding(f"the system of {_brokers(others)} is not Linux", "use Linux in production")
+
+
+def _defaults(facts: ClusterFacts) -> Iterator[Finding]:
+    effect = "new topics have fewer than three replicas"
+    remedy = "set it to 3 on all nodes"
+    yield from _setting(facts, "default.replication.factor", _is("1", "2"), effect, remedy)
+    effect = "new topics can acknowledge a record that is on one disk"
+    yield from _setting(facts, "min.insync.replicas", _is("1"), effect, "set it to 2 on all nodes")
+
+
+def _replicas(facts: ClusterFacts) -> Iterator[Finding]:
+    remedy = "add replicas with 'ottla reassign plan --replication-factor 3'"
+    for count, problem in (
+        (1, "one replica, so the loss of one disk loses records"),
+        (2, "two replicas, so one failure blocks writes or leaves one copy"),
+    ):
+        if names := {one.topic for one in facts.partitions if len(one.replicas) == count}:
+            yield Finding(f"{_topics(names)} with {problem}", remedy)
+    known = [one for one in facts.partitions if one.topic in facts.topic_settings]
+    remedy = "run 'ottla config set --topic TOPIC min.insync.replicas=2'"
+    if names := {one.topic for one in known if one.min_insync_replicas == 1 < len(one.replicas)}:
+        problem = "min.insync.replicas=1, so an acknowledged record may be on only one disk"
+        yield Finding(f"{_topics(names)} with {problem}", remedy)
+    if names := {one.topic for one in known if one.min_insync_replicas >= len(one.replicas) > 2}:
+        problem = "a min.insync.replicas that requires every replica, so each restart blocks writes"
+        yield Finding(f"{_topics(names)} with {problem}", remedy)
+
+
+def _elections(facts: ClusterFacts) -> Iterator[Finding]:
+    effect, remedy = "a replica that lacks records can become the leader", "set it to false"
+    yield from _setting(facts, UNCLEAN, _is("true"), effect, remedy)
+    if names := [name for name, own in facts.topic_settings.items() if own.get(UNCLEAN) == "true"]:
+        yield Finding(f"{_topics(names)} with {UNCLEAN}=true, so {effect}", remedy)
+
+
+def _disks(facts: ClusterFacts) -> Iterator[Finding]:
+    for broker_id, host in sorted(facts.hosts.items()):
+        if host.volatile_directories:
+            yield Finding(
+                f"broker {broker_id} keeps {', '.join(host.volatile_directories)} in memory or "
+                "inside its container",
+                "move the data to a persistent volume",
+            )
+
+
+def _initialize(facts: ClusterFacts) -> Iterator[Finding]:
+    ids = [
+        broker_id
+        for broker_id, settings in facts.settings.items()
+        if broker_id in facts.hosts and facts.hosts[broker_id].initializes
+        if "controller" in settings.get("process.roles", "")
+        if settings.get("controller.quorum.auto.join.enable") != "true"  # it overrides the flag
+    ]
+    if ids:
+        yield Finding(
+            f"--initialize is set on {_brokers(ids)}, so a controller that loses its disk can "
+            "vote twice",
+            "restart without that flag",
+        )
+
+
+def _security(facts: ClusterFacts) -> Iterator[Finding]:
+    for name, value, effect, remedy in (
+        ("allow.plaintext", "true", "ports may lack TLS", "add certificates, and remove it"),
+        ("authorizer.class.name", "", "every client may do everything", "set an authorizer"),
+        (
+            "allow.everyone.if.no.acl.found",
+            "true",
+            "a resource without entries is open to all users",
+            "grant rights with 'ottla acl allow', and remove it",
+        ),
+    ):
+        yield from _setting(facts, name, _is(value), effect, remedy)
+    yield from _setting(
+        facts,
+        "internal.ssl.migration",
+        lambda step: step != "none",
+        "nodes accept each other without a certificate",
+        "finish the change to TLS",
+    )
+
+
+def _racks(facts: ClusterFacts) -> Iterator[Finding]:
+    effect = "all replicas of a partition may be in one zone"
+    yield from _setting(facts, "broker.rack", _is(""), effect, "name each broker's zone or rack")
+
+
+def _metrics(facts: ClusterFacts) -> Iterator[Finding]:
+    yield from _setting(facts, "http.listener", _is(""), "there are no metrics", "set an address")
+
+
+def _undelete(facts: ClusterFacts) -> Iterator[Finding]:
+    """Only controllers apply this setting."""
+    own = {i: s for i, s in facts.settings.items() if "controller" in s.get("process.roles", "")}
+    yield from _setting(
+        replace(facts, settings=own),
+        "ottla.topic.undelete.ms",
+        _is("0"),
+        "a deleted topic is removed at once",
+        "set it to 86400000 to keep it for a day",
+    )
+
+
+def _auto_create(facts: ClusterFacts) -> Iterator[Finding]:
+    effect = "a misspelt name creates a topic"
+    yield from _setting(facts, "auto.create.topics.enable", _is("true"), effect, "set it to false")
+
+
+def _limits(facts: ClusterFacts) -> Iterator[Finding]:
+    ids = [
+        broker_id
+        for broker_id, own in facts.settings.items()
+        if int(own.get("max.connections.per.ip") or 0) >= int(own.get("max.connections") or 0) > 0
+    ]
+    if ids and facts.has_quotas is False:
+        problem = f"one client may use all connections and all capacity of {_brokers(ids)}"
+        yield Finding(problem, "lower max.connections.per.ip, or run 'ottla quota set'")
+
+
+def _verified_email(facts: ClusterFacts) -> Iterator[Finding]:
+    claims = ("http.oidc.user.claim", "sasl.oauthbearer.sub.claim.name")
+    if any(own.get(one, "").endswith("email") for own in facts.settings.values() for one in claims):
+        effect, remedy = "an address names a user without proof", "set it to true"
+        yield from _setting(facts, "ottla.verified.email.required", _is("false"), effect, remedy)
+
+
+def _same_settings(facts: ClusterFacts) -> Iterator[Finding]:
+    brokers: dict[str, dict[str, list[int]]] = {}
+    for broker_id, settings in sorted(facts.settings.items()):
+        own = dict(settings)
+        if (host := facts.hosts.get(broker_id)) is not None:  # a failover can apply these
+            own["min.insync.replicas"] = str(host.min_insync_replicas)
+            own[UNCLEAN] = str(host.unclean_election).lower()
+        for name, value in own.items():
+            brokers.setdefault(name, {}).setdefault(value, []).append(broker_id)
+    for name, by_value in sorted(brokers.items()):
+        if len(by_value) > 1 and not _OWN_SETTINGS.fullmatch(name):
+            values = [f"{one or 'not set'} on {_brokers(ids)}" for one, ids in by_value.items()]
+            yield Finding(
+                f"{name} differs: {' but '.join(values[:NAMES_MAX])}",
+                "finish the upgrade" if name == "ottla.version" else "set one value on all nodes",
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    name: str
+    """As in the checklist."""
+    find: Callable[[ClusterFacts], Iterator[Finding]]
+    is_required: bool = False
+
+
+CHECKS: Final = (
+    Check("machines", _machines, is_required=True),
+    Check("defaults", _defaults, is_required=True),
+    Check("replicas", _replicas, is_required=True),
+    Check("elections", _elections, is_required=True),
+    Check("disks", _disks, is_required=True),
+    Check("backup", backup_hints, is_required=True),
+    Check("initialize", _initialize, is_required=True),
+    Check("security", _security, is_required=True),
+    Check("same-settings", _same_settings),
+    Check("racks", _racks),
+    Check("metrics", _metrics),
+    Check("undelete", _undelete),
+    Check("auto-create", _auto_create),
+    Check("limits", _limits),
+    Check("verified-email", _verified_email),
+)
+
+
+def with_checklist(diagnosis: Diagnosis, facts: ClusterFacts, *, is_production: bool) -> Diagnosis:
+    """Add the unmet items as hints. With `is_production`, the required ones are findings."""
+    if not facts.places:
+        return diagnosis
+    findings = [*diagnosis.findings]
+    hints = [hint for hint in diagnosis.hints if hint.check is None]
+    required = findings if is_production else hints
+    checks = CHECKS if is_production else _fitting_checks(facts)
+    for check in checks:
+        found = (replace(one, check=check.name) for one in check.find(facts))
+        (required if check.is_required else hints).extend(found)
+    if facts.unread and checks == CHECKS:
+        problem = f"the checklist is not checked for {', '.join(facts.unread)}"
+        remedy = (
+            "it needs Ottla 0.4, and Describe and DescribeConfigs on the cluster and all topics"
+        )
+        required.append(Finding(problem, remedy))
+    return Diagnosis(findings, hints)
+
+
+def lacks_required(diagnosis: Diagnosis) -> bool:
+    """Whether a hint contradicts "all is well". Any cluster may choose to have no backup."""
+    names = {check.name for check in CHECKS if check.is_required} - {"backup"}
+    return any(hint.check in names for hint in diagnosis.hints)
+
+
+def _fitting_checks(facts: ClusterFacts) -> tuple[Check, ...]:
+    """A cluster of `ottla up`, or on loopback, is for development. Most items do not fit it."""
+    if not facts.nodes and not all(is_loopback(one.host) for one in facts.places.values()):
+        return CHECKS
+    names = {"backup", "same-settings"}
+    if not facts.nodes and len(facts.places) >= _COPIES:
+        names |= {"defaults", "replicas", "elections"}
+    return tuple(check for check in CHECKS if check.name in names)

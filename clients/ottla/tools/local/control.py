@@ -1,0 +1,240 @@
+"""The control channel from a test into the nodes that it starts (broker/node/testing/).
+
+Only a node with the flag ``--test-control FOLDER`` has the channel. The folder has mode 0700:
+
+    1.sock      the Unix socket of node 1
+    kept.json   {command: arguments}: the commands that stay in force
+    7.hits      the hits of fault 7 (`HitCounter`)
+
+A connection carries one line of JSON in each direction:
+
+    test → node   {"command", "arguments"}, or {}
+    node → test   {"result"} or {"error"}
+
+A node applies the changes of kept.json before it starts, and before it serves a request.
+
+The folder is not inside the cluster's folder, because the path of a socket is limited to about 100
+bytes, and because a folder with a socket cannot be copied.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import socket
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from ottla.core.errors import OttlaError
+
+if TYPE_CHECKING:
+    from ottla.tools.local.cluster import LocalCluster
+    from ottla.tools.local.processes import ProcessIdentity
+
+EXEMPT_CLIENT_ID: Final = "ottla-testing"
+"""Requests with this client id are never failed or delayed."""
+KEPT_FILE: Final = "kept.json"
+LINE_BYTES_MAX: Final = 16 * 1024 * 1024
+SECONDS_MAX: Final = 60.0
+"""How long a node may take to open its socket, and to respond."""
+_PARENT_BYTES_MAX: Final = 70
+"""Leaves space for the names of the folder and of a socket. macOS allows 103 bytes in all."""
+_POLL_SECONDS: Final = 0.01
+
+
+def socket_path(folder: Path, node_id: int) -> str:
+    return str(folder / f"{node_id}.sock")
+
+
+class Control:
+    """Starts the nodes of `cluster()` with a channel, and sends commands to them.
+
+    Methods block. Only one thread may use them.
+    """
+
+    def __init__(self, cluster: Callable[[], LocalCluster]) -> None:
+        self._cluster = cluster
+        self._folder: Path | None = None
+        self._kept: dict[str, Mapping[str, Any]] = {}
+        self._started: dict[int, ProcessIdentity | None] = {}
+        self._paused: dict[int, ProcessIdentity | None] = {}
+
+    @property
+    def folder(self) -> Path:
+        """The folder that the test shares with all nodes. The first use creates it."""
+        if self._folder is None:
+            is_short = len(os.fsencode(tempfile.gettempdir())) <= _PARENT_BYTES_MAX
+            parent = None if is_short else "/tmp"
+            self._folder = Path(tempfile.mkdtemp(prefix="ottla-control-", dir=parent))
+            self._write_kept({})
+        return self._folder
+
+    def close(self) -> None:
+        """Remove the folder and forget the kept commands. The nodes must have ended."""
+        if self._folder is not None:
+            shutil.rmtree(self._folder, ignore_errors=True)
+        self._folder, self._kept = None, {}
+
+    def start(self, node_id: int) -> None:
+        process = self._cluster().start(node_id, tied=True, arguments=self._flag())
+        self._started[node_id] = process.identity
+
+    def start_all(self) -> None:
+        cluster = self._cluster()
+        before = set(cluster.running())
+        cluster.start_all(tied=True, arguments=self._flag())
+        for node_id in set(cluster.running()) - before:
+            self._started[node_id] = self._identity(node_id)
+
+    def pause(self, node_id: int) -> None:
+        self._cluster().signal(node_id, signal.SIGSTOP)
+        self._paused[node_id] = self._identity(node_id)
+
+    def resume(self, node_id: int) -> None:
+        """Let a node continue, and wait until it has applied the kept commands."""
+        self._cluster().signal(node_id, signal.SIGCONT)
+        self._paused.pop(node_id, None)
+        if self._kept:
+            self._exchange([node_id], {})
+
+    def paused(self) -> set[int]:
+        """The nodes that were paused, and not resumed or started since. Any thread may ask."""
+        return {n for n, process in self._paused.copy().items() if self._started.get(n) == process}
+
+    def awake(self) -> list[int]:
+        """The nodes that run and are not paused."""
+        return [n for n in self._cluster().running() if self._paused.get(n) != self._identity(n)]
+
+    def call(self, node_id: int, command: str, /, **arguments: Any) -> Any:
+        """Run a command once in one node, and return its result."""
+        if node_id in self.awake():
+            results = self._exchange([node_id], {"command": command, "arguments": arguments})
+            if results:
+                return results[node_id]
+        raise OttlaError(f"node {node_id} does not run, or is paused")
+
+    def call_all(self, command: str, /, **arguments: Any) -> dict[int, Any]:
+        """Run a command once in all nodes that are awake, in parallel. Return their results."""
+        return self._exchange(self.awake(), {"command": command, "arguments": arguments})
+
+    def keep(self, command: str, /, **arguments: Any) -> None:
+        """Keep a command in force in all nodes, in place of its earlier arguments.
+
+        Nodes that are awake have applied it when this returns. The others apply it when they
+        start or resume. They skip earlier arguments, so these must describe a state, not a step.
+        """
+        before, awake = self._kept, self.awake()
+        self._write_kept({**before, command: arguments})
+        try:
+            self._exchange(awake, {})
+        except OttlaError:
+            self._write_kept(before)  # else every later command and start would fail too
+            raise
+
+    def _flag(self) -> list[str]:
+        return ["--test-control", str(self.folder)]
+
+    def _identity(self, node_id: int) -> ProcessIdentity | None:
+        process = self._cluster().process(node_id)
+        return None if process is None else process.identity
+
+    def _write_kept(self, kept: dict[str, Mapping[str, Any]]) -> None:
+        new = self.folder / f"{KEPT_FILE}.new"
+        new.write_text(json.dumps(kept), "ascii")
+        new.replace(self.folder / KEPT_FILE)
+        self._kept = kept
+
+    def _exchange(self, node_ids: Iterable[int], request: Mapping[str, Any]) -> dict[int, Any]:
+        """The result of each node. A node that ends meanwhile has none."""
+        line = json.dumps(request).encode() + b"\n"
+        waiting = list(node_ids)
+        for node_id in waiting:
+            if self._identity(node_id) not in (None, self._started.get(node_id)):
+                raise OttlaError(
+                    f"node {node_id} accepts no commands, because this test did not start it; "
+                    f"call restart({node_id}) first"
+                )
+        results: dict[int, Any] = {}
+        deadline = time.monotonic() + SECONDS_MAX
+        while True:
+            results |= self._try_exchange(waiting, line)
+            waiting = [n for n in waiting if n not in results and self._identity(n)]
+            if not waiting:
+                return results
+            if time.monotonic() > deadline:
+                raise OttlaError(f"node {waiting[0]} did not respond within {SECONDS_MAX:.0f} s")
+            time.sleep(_POLL_SECONDS)
+
+    def _try_exchange(self, node_ids: Iterable[int], line: bytes) -> dict[int, Any]:
+        """Leaves out nodes that do not listen yet, that end, or that do not respond in time."""
+        sent, results = {}, {}
+        with contextlib.ExitStack() as sockets:
+            for node_id in node_ids:
+                connection = sockets.enter_context(socket.socket(socket.AF_UNIX))
+                connection.settimeout(SECONDS_MAX)
+                with contextlib.suppress(OSError):
+                    connection.connect(socket_path(self.folder, node_id))
+                    connection.sendall(line)
+                    sent[node_id] = sockets.enter_context(connection.makefile("rb"))
+            for node_id, stream in sent.items():
+                try:
+                    response = json.loads(stream.readline(LINE_BYTES_MAX))
+                except (OSError, ValueError):
+                    continue
+                if "error" in response:
+                    raise OttlaError(f"node {node_id}: {response['error']}")
+                results[node_id] = response["result"]
+        return results
+
+
+class HitCounter:
+    """Counts the hits of one fault in all nodes of a test cluster.
+
+    The count is the length of a file in the folder of the control channel. A node appends one byte,
+    and its position in the file is the number of its hit. This needs no lock, which a paused node
+    could keep, and a killed node loses no count. The fault is over when the file is gone.
+
+    `times` limits the hits; None is no limit.
+    """
+
+    def __init__(self, folder: Path, fault_id: int, times: int | None = None) -> None:
+        self._path = folder / f"{fault_id}.hits"
+        self._times = times
+        self._count = 0
+
+    def open(self) -> None:
+        self._path.touch(0o600)
+
+    def is_open(self) -> bool:
+        return self._path.exists()
+
+    def close(self) -> None:
+        """End the fault. `hits` keeps its value."""
+        with self._path.open("rb") as file:
+            self._path.unlink()
+            self._count = file.seek(0, os.SEEK_END)
+
+    def hits(self) -> int:
+        count = self._path.stat().st_size if self.is_open() else self._count
+        return count if self._times is None else min(count, self._times)
+
+    def take(self) -> bool:
+        """Count one hit. False: the fault is used up or over, and must not be applied."""
+        if self._times is not None and self._count >= self._times:
+            return False
+        try:
+            descriptor = os.open(self._path, os.O_WRONLY | os.O_APPEND)
+        except FileNotFoundError:
+            return False
+        try:
+            os.write(descriptor, b".")
+            self._count = os.lseek(descriptor, 0, os.SEEK_CUR)
+        finally:
+            os.close(descriptor)
+        return self._times is None or self._count <= self._times

@@ -1,0 +1,412 @@
+"""Finds what is wrong with a cluster. Each finding is one sentence with its remedy. Pure.
+
+The input of `diagnose` is what was observed in the files of a local cluster, and what every broker
+returned at every address that it advertises.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from ottla.core.host import HostReport
+from ottla.core.load import WINDOW_SECONDS, BrokerLoad
+from ottla.core.problems import NAMES_MAX, ProblemKind, named
+from ottla.tools.local.reachability import (
+    DialFailure,
+    explain_advertised,
+    explain_given,
+    is_loopback,
+)
+
+FREE_BYTES_LOW = 1 << 30
+_UTILIZATION_HIGH = 0.7
+_RUNNING_MIN = 0.1
+"""Below this, a broker has next to no load, however long it waits for a core."""
+_LAG_MS_HIGH = 10
+_NOT_REGISTERED = (ProblemKind.UNKNOWN_QUORUM, ProblemKind.NO_QUORUM, ProblemKind.DUPLICATE_NODE_ID)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeFacts:
+    """One node of a local cluster."""
+
+    node_id: int
+    address: str
+    process_alive: bool
+    why_ended: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class AddressFacts:
+    """One address that clients use, and the result of connecting to it."""
+
+    address: str
+    broker_id: int | None
+    """The broker that advertises it; None for an address given by the user."""
+    error: str | None = None
+    failure: DialFailure = DialFailure.OTHER
+    """The kind of the error."""
+    brokers_seen: frozenset[int] = frozenset()
+    cluster_id: str | None = None
+    controller_id: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionFacts:
+    """One partition as the cluster describes it."""
+
+    topic: str
+    index: int
+    leader_id: int | None
+    replicas: tuple[int, ...]
+    isr: tuple[int, ...]
+    min_insync_replicas: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerPlace:
+    """Where a broker runs. Brokers that advertise the same host are on one machine."""
+
+    host: str
+    rack: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class ReportedProblem:
+    """What a node reports about itself (core/problems.py). A later release can have more kinds."""
+
+    node: str
+    """Such as "node 2", or an address."""
+    kind: str
+    cause: str
+    remedy: str
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterFacts:
+    """Everything observed."""
+
+    nodes: Sequence[NodeFacts] = ()
+    addresses: Sequence[AddressFacts] = ()
+    partitions: Sequence[PartitionFacts] = ()
+    data_folder: str | None = None
+    free_bytes: int | None = None
+    asked: Sequence[str] = ()
+    """The addresses that the user gave."""
+    problems: Sequence[ReportedProblem] = ()
+    silent_voters: Sequence[int] = ()
+    """The controllers that do not respond to the active one."""
+    places: Mapping[int, BrokerPlace] = field(default_factory=dict)
+    """By broker id."""
+    has_archive: Mapping[int, bool] = field(default_factory=dict)
+    """By the id of each broker that has shown its ottla.archive.url."""
+    loads: Mapping[int, BrokerLoad] = field(default_factory=dict)
+    """By the id of each broker that has reported its load."""
+    settings: Mapping[int, Mapping[str, str]] = field(default_factory=dict)
+    """By the id of each broker that has shown them. Unset values and secrets are empty."""
+    hosts: Mapping[int, HostReport] = field(default_factory=dict)
+    topic_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """Only those that the checklist needs."""
+    voter_hosts: Sequence[str] = ()
+    has_quotas: bool | None = None
+    unread: Sequence[str] = ()
+    """What the checklist needs and the cluster has not shown, such as "broker 2"."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One problem and its remedy."""
+
+    problem: str
+    remedy: str
+    check: str | None = field(default=None, compare=False)
+    """The name of the unmet item of the checklist (checklist.py)."""
+
+    def __str__(self) -> str:
+        return f"{self.problem}; {self.remedy}"
+
+
+@dataclass(frozen=True, slots=True)
+class Diagnosis:
+    """Findings, the worst first. Empty if the cluster is healthy."""
+
+    findings: list[Finding] = field(default_factory=list)
+    hints: list[Finding] = field(default_factory=list)
+    """Advice that does not count against the cluster's health."""
+
+    @property
+    def healthy(self) -> bool:
+        return not self.findings
+
+
+def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> Diagnosis:
+    """All findings, causes before their consequences. `pause` is called for each partition."""
+    findings = [*_nodes(facts), *_reported(facts), *_addresses(facts)]
+    if any(address.error is None for address in facts.addresses):
+        findings += [*_views(facts), *_voters(facts), *_partitions(facts, pause)]
+        findings += _shared_machines(facts)
+    findings += [*_archives(facts), *_disk(facts)]
+    return Diagnosis(findings, [*load_hints(facts), *backup_hints(facts)])
+
+
+def _nodes(facts: ClusterFacts) -> Iterator[Finding]:
+    if facts.nodes and not any(node.process_alive for node in facts.nodes):
+        yield Finding("the cluster is stopped", "start it with 'ottla up'")
+        return
+    for node in facts.nodes:
+        if not node.process_alive:
+            yield Finding(
+                node.why_ended or f"node {node.node_id} does not run",
+                "start it again with 'ottla up --detach'; its data is kept",
+            )
+
+
+def _reported(facts: ClusterFacts) -> Iterator[Finding]:
+    nodes: dict[tuple[str, str], dict[str, None]] = {}
+    known = (address.controller_id for address in facts.addresses)
+    active_id = next((one for one in known if one is not None), None)
+    for problem in facts.problems:
+        remedy = problem.remedy
+        if problem.kind == ProblemKind.NO_QUORUM.value and active_id is not None:
+            remedy = f"controller {active_id} is active for other nodes: repair the network to it"
+        nodes.setdefault((problem.cause, remedy), {})[problem.node] = None
+    for (cause, remedy), names in nodes.items():
+        yield Finding(f"{', '.join(names)}: {cause}", remedy)
+
+
+def _has(facts: ClusterFacts, *kinds: ProblemKind) -> bool:
+    """Whether a node reports such a problem. A guess at the same cause would then mislead."""
+    return any(problem.kind == kind.value for problem in facts.problems for kind in kinds)
+
+
+def _addresses(facts: ClusterFacts) -> Iterator[Finding]:
+    alive = {node.address for node in facts.nodes if node.process_alive}
+    stopped = {node.address for node in facts.nodes} - alive
+    for address in facts.addresses:
+        if address.error is None or address.address in stopped:
+            continue
+        if address.address in alive and _has(facts, *_NOT_REGISTERED):
+            continue
+        if address.failure is DialFailure.REFUSED_CLIENT:
+            yield Finding(
+                address.error, "name your user with --user, or the cluster with --cluster"
+            )
+            continue
+        explained = None
+        if address.address not in alive:
+            explained = (
+                explain_given(address.address, address.failure)
+                if address.broker_id is None
+                else explain_advertised(
+                    address.broker_id, address.address, address.failure, facts.asked
+                )
+            )
+        if explained is not None:
+            yield Finding(*explained)
+        else:
+            who = (
+                f"broker {address.broker_id} advertises {address.address}, which"
+                if address.broker_id is not None
+                else address.address
+            )
+            if address.address in alive:
+                remedy = "the process runs but does not serve: 'ottla logs' says why"
+            elif address.broker_id is None and facts.problems:
+                remedy = "mend the problems above"
+            elif address.broker_id is None and any(not one.error for one in facts.addresses):
+                remedy = (
+                    "other brokers respond, so start this one; if its machine is gone, replace it "
+                    "or remove its address"
+                )
+            elif address.broker_id is None:
+                remedy = (
+                    "start a cluster with 'ottla up', or name another address with --bootstrap; "
+                    "if the node runs, ask it with --http and its http.listener"
+                )
+            else:
+                remedy = "start the broker, or correct its advertised.listeners"
+            yield Finding(f"{who} does not answer ({address.error})", remedy)
+
+
+def _views(facts: ClusterFacts) -> Iterator[Finding]:
+    responding = [address for address in facts.addresses if address.error is None]
+    clusters = {address.cluster_id for address in responding if address.cluster_id}
+    if len(clusters) > 1:
+        yield Finding(
+            f"the addresses belong to {len(clusters)} clusters ({', '.join(sorted(clusters))})",
+            "name the brokers of one cluster with --bootstrap",
+        )
+        return
+    is_explained = _has(facts, ProblemKind.CONTROLLER_STUCK, *_NOT_REGISTERED)
+    if not is_explained and all(address.controller_id is None for address in responding):
+        yield Finding(
+            "no broker knows an active controller, so nothing can be created or elected",
+            "start the controllers again: a majority of them must run",
+        )
+    everyone = frozenset().union(*(address.brokers_seen for address in responding))
+    for address in responding:
+        unseen = everyone - address.brokers_seen
+        if unseen and not is_explained:
+            yield Finding(
+                f"{address.address} does not see broker {', '.join(map(str, sorted(unseen)))}",
+                "its metadata lags: wait a few seconds; if it still lags, restart that broker",
+            )
+    alive = {node.node_id for node in facts.nodes if node.process_alive}
+    for node_id in [] if is_explained else sorted(alive - everyone):
+        yield Finding(
+            f"node {node_id} runs but is not part of the cluster yet",
+            f"wait a few seconds; if this does not change, 'ottla logs {node_id}' says why",
+        )
+
+
+def _voters(facts: ClusterFacts) -> Iterator[Finding]:
+    stopped = {node.node_id for node in facts.nodes if not node.process_alive}
+    for node_id in sorted(set(facts.silent_voters) - stopped):
+        yield Finding(
+            f"controller {node_id} does not respond to the active controller",
+            f"start it, or read its log; if it is gone, run 'ottla quorum remove-voter {node_id}'",
+        )
+
+
+def _partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
+    offline, under_min, behind = [], [], []
+    for one in facts.partitions:
+        if one.leader_id is None:
+            offline.append(one)
+        elif len(one.isr) < _minimum(one):
+            under_min.append(one)
+        elif len(one.isr) < len(one.replicas):
+            behind.append(one)
+        pause()
+    if offline:
+        members = sorted({replica for p in offline for replica in (p.isr or p.replicas)})
+        live = frozenset().union(*(address.brokers_seen for address in facts.addresses))
+        stopped = " or ".join(str(member) for member in members if member not in live)
+        if stopped:
+            remedy = (
+                f"start broker {stopped}, which has the data; if that is impossible, 'ottla leader "
+                "elect --unclean' accepts the loss"
+            )
+            yield Finding(f"{_named(offline)} without a leader", remedy)
+        elif not _has(facts, ProblemKind.DIRECTORY_MISSING, ProblemKind.LOG_DAMAGED):
+            yield Finding(
+                f"{_named(offline)} without a leader, although all brokers with a replica run",
+                f"the log of broker {' or '.join(map(str, members))} says why",
+            )
+    if under_min:
+        yield Finding(
+            f"{_named(under_min)} with fewer in-sync replicas than min.insync.replicas, so "
+            "writes with acks=all are refused",
+            _start_or_check(facts, under_min),
+        )
+    if behind:
+        yield Finding(
+            f"{_named(behind)} with a replica that is not in sync",
+            f"if it does not catch up by itself, check {_missing(behind)}",
+        )
+
+
+def machine_of(host: str) -> str:
+    return "localhost" if is_loopback(host) else host.lower()
+
+
+def _shared_machines(facts: ClusterFacts) -> Iterator[Finding]:
+    """Partitions that are not in sync are left out: they may be moving, with extra replicas."""
+    machine = {broker_id: machine_of(place.host) for broker_id, place in facts.places.items()}
+    machines = len({*machine.values()})
+    crowded = [
+        one
+        for one in facts.partitions
+        if len({machine.get(r, r) for r in one.replicas}) < len(one.replicas) == len(one.isr)
+    ]
+    if machines < 2 or not crowded:
+        return
+    # A broker without a rack counts as a rack of its own.
+    racks = {(machine[i], place.rack or i) for i, place in facts.places.items()}
+    needed = min(len(one.replicas) for one in crowded)
+    remedy = "run 'ottla reassign plan --out plan.json' and 'ottla reassign apply plan.json'"
+    if machines < needed:
+        remedy = f"{needed} replicas need {needed} machines: add one, then {remedy}"
+    elif len(racks) > machines or len({rack for _, rack in racks}) < needed:
+        remedy = f"give the brokers of each machine a broker.rack of their own, then {remedy}"
+    yield Finding(f"{_named(crowded)} with several replicas on one machine", remedy)
+
+
+def _minimum(partition: PartitionFacts) -> int:
+    return min(partition.min_insync_replicas, len(partition.replicas))
+
+
+def _start_or_check(facts: ClusterFacts, partitions: Sequence[PartitionFacts]) -> str:
+    live = frozenset().union(*(address.brokers_seen for address in facts.addresses))
+    if any(r not in p.isr and r not in live for p in partitions for r in p.replicas):
+        return f"start {_missing(partitions)}"
+    if facts.problems:
+        return "mend the problems above"
+    return f"if it does not catch up by itself, check {_missing(partitions)}"
+
+
+def _missing(partitions: Sequence[PartitionFacts]) -> str:
+    members = sorted({r for p in partitions for r in p.replicas if r not in p.isr})
+    return f"broker {', '.join(map(str, members))}"
+
+
+def _named(partitions: Sequence[PartitionFacts]) -> str:
+    return named("partition", [f"{p.topic}-{p.index}" for p in partitions])
+
+
+def _archives(facts: ClusterFacts) -> Iterator[Finding]:
+    lacking = sorted(broker_id for broker_id, has in facts.has_archive.items() if not has)
+    if lacking and any(facts.has_archive.values()):
+        yield Finding(
+            f"the backup is incomplete: broker {', '.join(map(str, lacking))} has no archive",
+            "set the same ottla.archive.url on all brokers, and restart those that lack it",
+        )
+
+
+def load_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    """The brokers that were near their CPU limit for a minute. They are slow, but healthy."""
+    for broker_id, load in sorted(facts.loads.items()):
+        lacks_quota = load.quota_used >= _UTILIZATION_HIGH
+        is_busy = load.utilization >= _UTILIZATION_HIGH and load.running >= _RUNNING_MIN
+        if load.seconds < WINDOW_SECONDS or not (lacks_quota or is_busy):
+            continue
+        problem = f"broker {broker_id} was {load.utilization:.0%} busy in the last minute, "
+        if load.lag_ms >= _LAG_MS_HIGH:
+            problem += f"and each step of a request waited about {load.lag_ms:.0f} ms"
+        else:
+            problem += "so more load will raise its latency"
+        if load.clients:
+            problem += "; its busiest clients are " + ", ".join(
+                f"{one.client_id!r} of user {one.user!r} ({one.share:.0%})"
+                for one in load.clients[:NAMES_MAX]
+            )
+        if lacks_quota and load.running < _UTILIZATION_HIGH:
+            remedy = f"raise the CPU limit of its container, which is {load.quota_used:.0%} used"
+        elif load.waiting > load.running / 2:
+            remedy = f"give it a core of its own: it waited for one {load.waiting:.0%} of the time"
+        else:
+            remedy = (
+                "raise linger.ms of producers, limit a client with 'ottla quota set "
+                "request_percentage=N --client ID', or add a broker and run 'ottla broker fill'"
+            )
+        yield Finding(problem, remedy)
+
+
+def backup_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    if facts.has_archive and not any(facts.has_archive.values()):
+        yield Finding(
+            "the cluster has no backup",
+            "add one with 'ottla up --archive DIR'"
+            if facts.nodes
+            else "set ottla.archive.url on all brokers",
+            check="backup",
+        )
+
+
+def _disk(facts: ClusterFacts) -> Iterator[Finding]:
+    if facts.free_bytes is not None and facts.free_bytes < FREE_BYTES_LOW:
+        yield Finding(
+            f"only {facts.free_bytes >> 20} MiB are free on the disk of {facts.data_folder}",
+            "free space, or delete topics and shorten retention.ms",
+        )

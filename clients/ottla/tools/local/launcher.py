@@ -1,0 +1,191 @@
+"""Starts nodes through a launcher: a process that imports the server once and forks each node.
+
+Importing is most of a node's start, and forked nodes share the imported code in memory. This
+process keeps its launcher, so the later clusters of a test run import nothing. The launcher ends
+with this process. Nodes do not depend on it.
+
+The launcher (broker/node/launcher.py) has a socket for packets as its standard input:
+
+    launcher → here   READY, once
+    here → launcher   for each node, JSON {"name", "folder", "arguments"} and three descriptors:
+                      the node's standard input, its output, and a socket for reports
+
+The launcher sends two reports, as decimal numbers: the node's process id, and later its exit code.
+
+Only Linux has a launcher. The system libraries of macOS do not work in a forked process.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import json
+import select
+import signal
+import socket
+import subprocess
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from ottla.core.errors import OttlaError
+from ottla.core.operating_system import inherited_by_fork, packet_socket_pair
+from ottla.tools.local import processes
+from ottla.tools.local.folder_lock import private
+from ottla.tools.local.processes import NodeProcess, ProcessIdentity, process_started
+
+REPORT_BYTES_MAX: Final = 32
+
+_open: set[ForkedNode] = set()
+"""Keeps the sockets open, or a tied node would stop when its cluster is garbage collected."""
+
+
+READY: Final = b"ready"
+_RESPONSE_SECONDS_MAX: Final = 60.0
+
+_lock = threading.Lock()
+_launchers: list[Launcher] = []
+"""The last one is in use. The others end with their last node."""
+
+
+class ForkedNode(NodeProcess):
+    """`tie` is the other end of the node's standard input. If the launcher ends first, the node is
+    known only by its identity, and has no exit code."""
+
+    __slots__ = ("_exit_code", "_reports", "_tie")
+
+    def __init__(self, node_id: int, pid: int, reports: socket.socket, tie: socket.socket) -> None:
+        super().__init__(node_id, ProcessIdentity(pid, process_started(pid) or "ended"))
+        self._reports = reports
+        self._tie = tie
+        self._exit_code: int | None = None
+        _open.add(self)
+
+    def is_alive(self) -> bool:
+        return not self._wait_report(0) or (self._exit_code is None and super().is_alive())
+
+    def exit_code(self) -> int | None:
+        self._wait_report(0)
+        return self._exit_code
+
+    def send(self, number: signal.Signals) -> bool:
+        """Like a child that is not reaped, the node counts as running until its report arrives."""
+        return super().send(number) or self.is_alive()
+
+    def wait_ended(self, timeout_seconds: float) -> bool:
+        if not self._wait_report(timeout_seconds):
+            return False
+        return self._exit_code is not None or super().wait_ended(timeout_seconds)
+
+    def close(self) -> None:
+        self._reports.close()
+        self._tie.close()
+        _open.discard(self)
+
+    def _wait_report(self, timeout_seconds: float) -> bool:
+        """Wait for the exit code. Return False if it may still arrive."""
+        descriptor = self._reports.fileno()
+        if self._exit_code is not None or descriptor < 0:
+            return True
+        readable = select.poll()
+        readable.register(descriptor, select.POLLIN)
+        if not readable.poll(timeout_seconds * 1000):
+            return False
+        with contextlib.suppress(OSError):  # another thread has received the report
+            if report := self._reports.recv(REPORT_BYTES_MAX, socket.MSG_PEEK):
+                self._exit_code = int(report)
+                self.close()
+        return True
+
+
+class Launcher:
+    """A launcher process. `inherited` is what it passes on from this process to its nodes."""
+
+    def __init__(self, inherited: object) -> None:
+        self.inherited = inherited
+        self._requests, theirs = _socket_pair()
+        with theirs:
+            self.process = subprocess.Popen(
+                [*processes.server_command(), "--launcher"],
+                stdin=theirs.fileno(),
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+                env=processes.node_environment(),
+                cwd="/",
+            )
+
+    def wait_ready(self) -> bool:
+        """Wait until the server is imported. If that fails, return False: a node that starts
+        without the launcher then reports the reason."""
+        try:
+            return self._requests.recv(len(READY), socket.MSG_PEEK) == READY
+        except OSError:
+            return False
+
+    def start_node(
+        self, node_id: int, settings_file: Path, output_file: Path, arguments: Sequence[str]
+    ) -> ForkedNode:
+        """Like `processes.start_node`. OttlaError: the launcher cannot fork."""
+        request = {
+            "name": f"ottla-node-{node_id}",
+            "folder": str(settings_file.parent),
+            "arguments": ["--config", str(settings_file), *arguments],
+        }
+        with contextlib.ExitStack() as undo:
+            tie, standard_input = map(undo.enter_context, _socket_pair())
+            reports, reporter = map(undo.enter_context, _socket_pair())
+            try:
+                with standard_input, reporter, open(output_file, "wb", opener=private) as output:
+                    descriptors = [one.fileno() for one in (standard_input, output, reporter)]
+                    socket.send_fds(self._requests, [json.dumps(request).encode()], descriptors)
+                pid = reports.recv(REPORT_BYTES_MAX)
+            except OSError as error:
+                raise OttlaError(f"cannot start node {node_id}: {error}") from None
+            if not pid:
+                raise OttlaError(
+                    f"cannot start node {node_id}: no process was created; check the free memory "
+                    "and the limit on processes"
+                )
+            undo.pop_all()
+        return ForkedNode(node_id, int(pid), reports, tie)
+
+    def retire(self) -> None:
+        """Request no more nodes."""
+        self._requests.close()
+
+
+def shared_launcher() -> Launcher | None:
+    """The launcher of this process, which may still be importing. None: this system has none."""
+    if (from_system := inherited_by_fork()) is None:
+        return None
+    # If a test changes what a child would inherit, such as a variable or its network namespace,
+    # its next nodes need a new launcher.
+    environment = processes.node_environment()
+    environment.pop("PYTEST_CURRENT_TEST", None)  # differs in every test
+    inherited = (processes.server_command(), environment, from_system)
+    with _lock:
+        if _launchers:
+            last = _launchers[-1]
+            if last.process.poll() is None and last.inherited == inherited:
+                return last
+            last.retire()
+        running = [one for one in _launchers if one.process.poll() is None]
+        _launchers[:] = [*running, Launcher(inherited)]
+        return _launchers[-1]
+
+
+def _socket_pair() -> tuple[socket.socket, socket.socket]:
+    ours, theirs = packet_socket_pair()
+    ours.settimeout(_RESPONSE_SECONDS_MAX)
+    theirs.setblocking(True)
+    return ours, theirs
+
+
+@atexit.register
+def _end_launchers() -> None:
+    for launcher in _launchers:
+        launcher.retire()
+        launcher.process.kill()
+        launcher.process.wait()

@@ -1,0 +1,71 @@
+"""Replaces the controllers of a local cluster whose folders were deleted.
+
+These are the steps of "Replace a controller" in docs/operate/operating.md. A file in the node's
+folder remembers the replacement until it is complete, so that an interrupted start continues it.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from ottla.client.admin import Admin
+from ottla.core.errors import OttlaError
+from ottla.core.identifiers import uuid_from_text
+from ottla.tools.local.cluster import LocalCluster
+
+_MARK: Final = "voter.mark"
+_JOINING: Final = "joining"
+
+
+def start_lost_voters(cluster: LocalCluster, *, tied: bool) -> None:
+    """Start each controller that has lost its metadata with --join. OttlaError if too few are left.
+
+    A metadata.log.dir outside the cluster's folder may be a disk that is not mounted. Such a node
+    reports that itself.
+    """
+    if "metadata.log.dir" in cluster.plan.settings:
+        return
+    voter_ids = [node.node_id for node in cluster.plan.voters]
+    lost = [
+        node_id
+        for node_id in voter_ids
+        if cluster.is_initialised(node_id) and not _mark(cluster, node_id).exists()
+    ]
+    if 2 * len(lost) >= len(voter_ids):
+        source = "brokers" if len(lost) == len(voter_ids) else "controller"
+        raise OttlaError(
+            f"the metadata folder of node {', '.join(map(str, lost))} is missing; put it back, or "
+            f"run 'ottla recover {source} --data {cluster.directory}', which shows its plan first. "
+            "To give up all data, run 'ottla down --delete'"
+        )
+    for node_id in lost:
+        if cluster.process(node_id) is None:
+            cluster.folder(node_id).mkdir(mode=0o700, exist_ok=True)
+            (cluster.folder(node_id) / _JOINING).touch()
+            cluster.start(node_id, tied=tied, arguments=["--join"])
+
+
+def add_lost_voters(cluster: LocalCluster) -> list[int]:
+    """Make those controllers voters again, once the cluster runs. Returns their ids."""
+    joining = [n for n in cluster.plan.voters if (cluster.folder(n.node_id) / _JOINING).exists()]
+    for node in joining:
+        lines = _mark(cluster, node.node_id).read_text("utf-8").splitlines()
+        directory_id = uuid_from_text(dict(line.split("=", 1) for line in lines)["directory.id"])
+        with Admin(cluster.plan.bootstrap, security=cluster.security) as admin:
+            known = {one.node_id: one.directory_id for one in admin.describe_quorum().voters}
+            if known.get(node.node_id) != directory_id:
+                if node.node_id in known:
+                    admin.remove_voter(node.node_id)
+                admin.add_voter(
+                    node.node_id,
+                    directory_id,
+                    ("127.0.0.1", node.raft_port),
+                    ("127.0.0.1", node.internal_port),
+                )
+        (cluster.folder(node.node_id) / _JOINING).unlink()
+    return [node.node_id for node in joining]
+
+
+def _mark(cluster: LocalCluster, node_id: int) -> Path:
+    return cluster.folder(node_id) / "metadata" / _MARK

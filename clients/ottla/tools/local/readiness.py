@@ -1,0 +1,100 @@
+"""Checks whether a node is ready for a rolling restart to continue, and which problems it has.
+
+The node reports this at `/health/ready`. The request goes directly to the node, not through
+`urllib`, which would obey http_proxy: a proxy for the internet does not reach the loopback address
+of this machine.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+from collections.abc import Iterable, Mapping
+
+from ottla.client.admin import Admin
+from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.client.security import Security
+from ottla.core.errors import OttlaError
+from ottla.core.problems import PROBLEMS_SETTING
+from ottla.tools.local.doctor import ReportedProblem
+
+ANSWER_SECONDS_MAX = 5.0
+_BYTES_MAX = 1 << 20
+_NO_RESPONSE = "it does not answer"
+
+
+def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX) -> list[str]:
+    """The reasons that the node reports, as short sentences. Empty if it is ready."""
+    try:
+        status, body = _get_ready(http_address, timeout_seconds)
+    except (OSError, http.client.HTTPException):
+        return [_NO_RESPONSE]
+    if status == http.client.OK:
+        return []
+    try:
+        reasons = json.loads(body)["reasons"]
+    except (ValueError, KeyError, TypeError):
+        reasons = []
+    return [str(reason) for reason in reasons] or [f"it answers with status {status}"]
+
+
+def problems_at(http_address: str, node: str) -> list[ReportedProblem] | None:
+    """The problems that a node reports on its HTTP port. None if no node responds there."""
+    try:
+        _, body = _get_ready(http_address, ANSWER_SECONDS_MAX)
+        return _problems(node, json.loads(body).get("problems", ()))
+    except (OSError, http.client.HTTPException, ValueError, KeyError, TypeError, AttributeError):
+        return None
+
+
+def problems_of_broker(
+    address: str, broker_id: int, security: Security | None = None
+) -> list[ReportedProblem]:
+    """The problems that a broker reports to a client with DescribeConfigs on the cluster."""
+    resource = ConfigResource(ResourceKind.BROKER, str(broker_id))
+    try:
+        with Admin(address, timeout_seconds=ANSWER_SECONDS_MAX, security=security) as admin:
+            entries = admin.describe_configs(resource, [PROBLEMS_SETTING])
+        text = next((entry.value for entry in entries if entry.name == PROBLEMS_SETTING), None)
+        return _problems(f"node {broker_id}", json.loads(text or "[]"))
+    except (OttlaError, ValueError, KeyError, TypeError):
+        return []
+
+
+def _problems(node: str, listed: Iterable[Mapping[str, object]]) -> list[ReportedProblem]:
+    def text(value: object) -> str:
+        return "".join(one if one.isprintable() else "?" for one in str(value))
+
+    return [
+        ReportedProblem(node, text(one["kind"]), text(one["cause"]), text(one["remedy"]))
+        for one in listed
+    ]
+
+
+def _get_ready(http_address: str, timeout_seconds: float) -> tuple[int, bytes]:
+    host, _, port = http_address.rpartition(":")
+    connection = http.client.HTTPConnection(host.strip("[]"), int(port), timeout=timeout_seconds)
+    try:
+        connection.request("GET", "/health/ready")
+        response = connection.getresponse()
+        return response.status, response.read(_BYTES_MAX)
+    finally:
+        connection.close()
+
+
+def why_broker_not_ready(
+    address: str, broker_id: int, security: Security | None = None
+) -> list[str]:
+    """The same for a node without an HTTP port, from what clients see."""
+    try:
+        with Admin(address, timeout_seconds=ANSWER_SECONDS_MAX, security=security) as admin:
+            members = {one.broker_id for one in admin.describe_cluster().brokers if not one.fenced}
+            behind = [
+                f"the replica of {topic.name}-{partition.index} is not in its ISR"
+                for topic in admin.list_topics(internal=True)
+                for partition in topic.partitions
+                if broker_id in partition.replicas and broker_id not in partition.isr
+            ]
+    except OttlaError:
+        return [_NO_RESPONSE]
+    return behind if broker_id in members else ["the broker is fenced"]

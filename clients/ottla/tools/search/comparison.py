@@ -1,0 +1,105 @@
+"""Compares one value of a record with the value that a filter names. Pure."""
+
+from __future__ import annotations
+
+import json
+import operator
+import re
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Any, Final
+
+from ottla.core.errors import ConfigError
+from ottla.tools.search.json_text import parse
+from ottla.tools.search.sieve import folded
+
+_ORDERS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
+_DECIMAL: Final = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?")
+_DIGITS: Final = re.compile(r"[-+]?[0-9]+(?:\.[0-9]+)?")
+_DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
+_DATE_AND_TIME: Final = re.compile(_DATE.pattern + r"[T ][0-9]{2}:[0-9]{2}")
+_BELOW_MICROSECOND: Final = re.compile(r"[.,][0-9]{6}([0-9]+)")
+
+
+class Comparison:
+    """`sign` is =, !=, <, <=, >, >= or contains. Without a sign, every value is accepted.
+
+    `text` is JSON, or else a string without its quotes. ConfigError: it has no order.
+    """
+
+    def __init__(self, sign: str = "", text: str = "") -> None:
+        self.sign, self.text = sign, text
+        self._value = parse(text)
+        is_quoted = isinstance(self._value, str)
+        self.string: str = self._value if is_quoted else text
+        self._time = _time(self.string)
+        self.is_instant = bool(self._time and _DATE_AND_TIME.match(text))
+        """Whether `=` accepts every spelling of a time. In quotes, a time is only a string."""
+        self._number = None if is_quoted else _number(self._value)
+        if sign in _ORDERS and not is_quoted and self._time is None and self._number is None:
+            raise ConfigError(
+                f"'{sign}' needs a number, a time such as 2026-01-31T12:00, or a text in quotes, "
+                f"not '{text[:40]}'"
+            )
+
+    def holds(self, values: list[Any], kind: str) -> bool:
+        """For all values of one path or header. `kind` is their format, as in `Shown`."""
+        combine = all if self.sign == "!=" else any
+        return bool(values) and combine(self.accepts(one, kind) for one in values)
+
+    def accepts(self, value: Any, kind: str) -> bool:
+        if self.sign in ("=", "!="):
+            return self._equals(value, kind) == (self.sign == "=")
+        if self.sign == "contains":
+            return self._is_in(value)
+        if not self.sign:
+            return True
+        wanted: Any = self.string
+        if self._number is not None:
+            value, wanted = _number(value), self._number
+        elif self._time is not None:
+            value, wanted = _time(value), self._time
+        elif not isinstance(value, str):
+            return False
+        return value is not None and bool(_ORDERS[self.sign](value, wanted))
+
+    def _equals(self, value: Any, kind: str) -> bool:
+        if value == self.text:
+            return True
+        if self.is_instant:
+            return _time(value) == self._time
+        if kind == "Avro" and self._number is not None and isinstance(value, str):
+            # Avro's decimals are shown as strings, with all digits of their scale.
+            return bool(_DECIMAL.fullmatch(value)) and Decimal(value) == self._number
+        is_same_type = isinstance(value, bool) == isinstance(self._value, bool)
+        return is_same_type and bool(value == self._value)
+
+    def _is_in(self, value: Any) -> bool:
+        wanted, pending = folded(self.string), [value]
+        while pending:
+            one = pending.pop()
+            if isinstance(one, dict | list):
+                pending += one.values() if isinstance(one, dict) else one
+            elif wanted in folded(str(one) if isinstance(one, str | Decimal) else json.dumps(one)):
+                return True
+        return False
+
+
+def _number(value: Any) -> Decimal | None:
+    """Decimals, headers and Protobuf's 64-bit integers are strings. NaN has no order."""
+    if isinstance(value, str):
+        return Decimal(value) if _DIGITS.fullmatch(value) else None
+    number = Decimal(value) if type(value) in (int, float, Decimal) else None
+    return None if number is None or number.is_nan() else number
+
+
+def _time(value: Any) -> tuple[datetime, str] | None:
+    """The time, and the digits of its fraction that `datetime` drops."""
+    if not isinstance(value, str) or not _DATE.match(value):
+        return None
+    try:
+        moment = datetime.fromisoformat(value.removesuffix(" UTC"))
+    except ValueError:
+        return None
+    rest = _BELOW_MICROSECOND.search(value)
+    return moment.replace(tzinfo=moment.tzinfo or UTC), rest[1].rstrip("0") if rest else ""

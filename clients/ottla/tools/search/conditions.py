@@ -1,0 +1,294 @@
+"""The conditions of a filter. Each tests a record, narrows the sieve, and locates its match."""
+
+from __future__ import annotations
+
+import json
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import zip_longest
+from typing import Any, Final, Literal, NamedTuple
+
+from ottla.client.fetcher import ConsumerRecord
+from ottla.schemas.formats import WithBranches
+from ottla.tools.search.comparison import Comparison
+from ottla.tools.search.decoder import Decoder
+from ottla.tools.search.json_path import Step, locate, select
+from ottla.tools.search.json_text import NOT_JSON, PARSED_BYTES_MAX, parse, readable, unescaped
+from ottla.tools.search.shown import Shown
+from ottla.tools.search.sieve import Sieve, folded, hex_bytes
+
+_SPACING: Final = re.compile(r" (?=[][{},:])|(?<=[][{},:]) ")
+_PATTERN_CHARACTERS_MAX: Final = 100
+"""A regular expression holds the GIL for its length times that of the text."""
+
+
+class Candidate:
+    """A record under test. Its value is decoded and parsed once, at the first need."""
+
+    def __init__(self, record: ConsumerRecord, decoder: Decoder) -> None:
+        self.record, self.decoder = record, decoder
+        self._value: Shown | None = None
+        self._documents: list[Any] | None = None
+
+    @property
+    def is_too_large(self) -> bool:
+        return len(self.record.value or b"") > PARSED_BYTES_MAX
+
+    def value(self) -> Shown:
+        self._value = self._value or self.decoder.value(self.record, "auto")
+        return self._value
+
+    def documents(self) -> list[Any]:
+        """The value as JSON, with and without the names of its unions' branches."""
+        if self._documents is None:
+            text = self.value().source
+            texts = (text, text.plain) if isinstance(text, WithBranches) else (text,)
+            self._documents = [one for one in map(parse, texts) if one is not NOT_JSON]
+        return self._documents
+
+
+class Part(NamedTuple):
+    """A part of a record. `name` is that of a header."""
+
+    role: Literal["key", "value", "header", "other"]
+    shown: Shown
+    name: str = ""
+
+
+class Condition(ABC):
+    @abstractmethod
+    def test(self, candidate: Candidate) -> bool | None:
+        """None: the result depends on a value that cannot be decoded. `Not` keeps that."""
+
+    def narrow(self, sieve: Sieve) -> None:
+        """Add what the bytes of every matching record contain."""
+        return
+
+    def marks(self, part: Part, text: str) -> Iterator[range]:
+        """Yield the places that match in `text`, which shows `part`."""
+        yield from ()
+
+
+@dataclass(frozen=True)
+class Not(Condition):
+    inner: Condition
+
+    def test(self, candidate: Candidate) -> bool | None:
+        result = self.inner.test(candidate)
+        return None if result is None else not result
+
+
+@dataclass(frozen=True)
+class Joined(Condition):
+    word: Literal["and", "or"]
+    conditions: Sequence[Condition]
+
+    def test(self, candidate: Candidate) -> bool | None:
+        decisive, is_unknown = self.word == "or", False
+        for one in self.conditions:
+            if (result := one.test(candidate)) is decisive:
+                return decisive
+            is_unknown |= result is None
+        return None if is_unknown else not decisive
+
+    def narrow(self, sieve: Sieve) -> None:
+        count = len(self.conditions)
+        sieves = sieve.alternatives(count) if self.word == "or" else [sieve] * count
+        for one, own in zip(self.conditions, sieves, strict=True):
+            one.narrow(own)
+
+    def marks(self, part: Part, text: str) -> Iterator[range]:
+        """The conditions take turns, so that a limit on marks leaves some for each."""
+        for turn in zip_longest(*(one.marks(part, text) for one in self.conditions)):
+            yield from filter(None, turn)
+
+
+@dataclass(frozen=True)
+class Field(Condition):
+    steps: tuple[Step, ...]
+    comparison: Comparison
+
+    def test(self, candidate: Candidate) -> bool | None:
+        if candidate.is_too_large or (not candidate.documents() and candidate.value().note):
+            return None
+        found = [one for value in candidate.documents() for one in select(value, self.steps)]
+        return self.comparison.holds(found, candidate.value().kind)
+
+    def narrow(self, sieve: Sieve) -> None:
+        if self.steps and self.comparison.sign == "=" and not self.comparison.is_instant:
+            sieve.require_value(self.comparison.text)
+        for name in self.steps:
+            if isinstance(name, str):
+                sieve.require(name)
+
+    def marks(self, part: Part, text: str) -> Iterator[range]:
+        if part.role != "value" or part.shown.kind == "hex":
+            return
+        for place in locate(text, self.steps):
+            value = parse(text[place.start : place.stop])
+            if value is not NOT_JSON and self.comparison.accepts(value, part.shown.kind):
+                yield from _compared(self.comparison, text, place)
+
+
+@dataclass(frozen=True)
+class Header(Condition):
+    name: str
+    comparison: Comparison
+
+    def test(self, candidate: Candidate) -> bool:
+        headers = (one for one in candidate.record.headers if one[0] == self.name)
+        found = [_scalar(candidate.decoder.header(*one)) for one in headers]
+        return self.comparison.holds(found, "text")
+
+    def narrow(self, sieve: Sieve) -> None:
+        if self.name.isascii():
+            sieve.require(self.name)
+
+    def marks(self, part: Part, text: str) -> Iterator[range]:
+        is_named = part.role == "header" and part.name == self.name
+        if is_named and self.comparison.accepts(_scalar(part.shown), "text"):
+            yield from _compared(self.comparison, text, range(len(text)))
+
+
+@dataclass(frozen=True)
+class Key(Condition):
+    comparison: Comparison
+
+    def test(self, candidate: Candidate) -> bool:
+        is_stored = self.comparison.sign == "=" and candidate.record.key == self._stored
+        return is_stored or self._accepts(candidate.decoder.key(candidate.record))
+
+    def narrow(self, sieve: Sieve) -> None:
+        wanted = self.comparison
+        if wanted.sign == "=" and wanted.text != "null" and _is_unicode(wanted.string):
+            sieve.require(wanted.string, may_be_binary=True)
+
+    def marks(self, part: Part, text: str) -> Iterator[range]:
+        if part.role == "key" and self._accepts(part.shown):
+            yield from _compared(self.comparison, text, range(len(text)))
+
+    @cached_property
+    def _stored(self) -> bytes:
+        try:
+            return self.comparison.string.encode(errors="surrogateescape")
+        except UnicodeEncodeError:
+            return self.comparison.string.encode(errors="surrogatepass")
+
+    def _accepts(self, shown: Shown) -> bool:
+        wanted = self.comparison
+        if shown.kind == "null":
+            return (wanted.sign, wanted.text) == ("=", "null")
+        if wanted.sign in ("=", "!="):
+            return self._equals(shown, wanted.string) == (wanted.sign == "=")
+        return wanted.accepts(_scalar(shown), shown.kind)
+
+    def _equals(self, shown: Shown, key: str) -> bool:
+        if shown.data == self._stored:
+            return True
+        if shown.kind == "hex":
+            return shown.data == hex_bytes(key)
+        if shown.is_json:
+            is_same = _squeezed(shown.text) == _squeezed(key)
+            return is_same or parse(shown.source) == key  # a string, without its quotes
+        return shown.source == key
+
+
+class Contains(Condition):
+    """The key, the value or a header has this text, in any case."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._folded = folded(text)
+        self._squeezed = _squeezed(self._folded) or self._folded
+        self._hex = hex_bytes(text)
+        self._is_spacing_relevant = bool(re.search(r"[][{},:\s]", text))
+
+    def test(self, candidate: Candidate) -> bool:
+        return any(map(self._has_text, self._fields(candidate)))
+
+    def narrow(self, sieve: Sieve) -> None:
+        if _is_unicode(self._text):
+            sieve.require(self._text, may_be_binary=True)
+
+    def marks(self, part: Part, text: str) -> Iterator[range]:
+        yield from _occurrences(self._text, text)
+        if part.shown.kind == "hex":
+            for data in filter(None, (self._hex, self._text.encode(errors="replace"))):
+                yield from _occurrences(data.hex(" "), text)
+        elif part.shown.is_json and self._is_spacing_relevant:
+            start = readable(self._text)[:_PATTERN_CHARACTERS_MAX]
+            if words := re.findall(r"[][{},:]|[^][{},:\s]+", start):
+                pattern = r"\s*+".join(map(re.escape, words))
+                yield from (range(*one.span()) for one in re.finditer(pattern, text, re.I))
+
+    def _fields(self, candidate: Candidate) -> Iterator[Shown]:
+        record, decoder = candidate.record, candidate.decoder
+        yield (value := candidate.value())
+        if self._hex and value.kind != "hex":
+            yield decoder.value(record)  # in the format that the user chose
+        yield decoder.key(record)
+        for name, data in record.headers:
+            shown = decoder.header(name, data)
+            yield Shown("text", name.encode())
+            if shown.kind == "number":
+                shown = Shown("text", f"{shown.source} {shown.note or ''}".encode())
+            yield shown
+
+    def _has_text(self, shown: Shown) -> bool:
+        if shown.kind == "number":
+            return shown.source == self._text.strip()
+        if shown.kind == "hex" and self._hex is not None and self._hex in shown.data:
+            return True
+        # A search for "e9" means those characters, not a part of the notation \xe9.
+        errors = "backslashreplace" if "\\" in self._text else "replace"
+        texts = [shown.source if shown.is_json else shown.data.decode(errors=errors)]
+        if "\\" in texts[0] and shown.size_bytes <= PARSED_BYTES_MAX:
+            texts += (readable(texts[0]), unescaped(texts[0]))
+        is_spaced = shown.is_json and self._is_spacing_relevant
+        return any(
+            self._folded in text or (is_spaced and self._squeezed in _squeezed(text))
+            for text in map(folded, texts)
+        )
+
+
+def _scalar(shown: Shown) -> Any:
+    """A key or header for a comparison: its text, without the quotes of a JSON string."""
+    if shown.is_json and isinstance(value := parse(shown.source), str):
+        return value
+    return None if shown.kind == "null" else shown.text
+
+
+def _compared(comparison: Comparison, text: str, place: range) -> Iterator[range]:
+    """The part of an accepted value that the comparison is about."""
+    if comparison.sign == "contains":
+        for one in _occurrences(comparison.string, text[place.start : place.stop]):
+            yield place[one.start : one.stop]
+    else:
+        yield place
+
+
+def _occurrences(wanted: str, text: str) -> Iterator[range]:
+    """In any case, with or without JSON's escapes."""
+    escaped = (json.dumps(wanted, ensure_ascii=one)[1:-1] for one in (False, True))
+    # The lower case of İ has two characters, which would shift every later place.
+    text, *spellings = (
+        folded(one.replace("İ", "i")) for one in (text, wanted, readable(wanted), *escaped)
+    )
+    for spelling in filter(None, dict.fromkeys(spellings)):
+        stop = 0
+        while (start := text.find(spelling, stop)) >= 0:
+            stop = start + len(spelling)
+            yield range(start, stop)
+
+
+def _squeezed(text: str) -> str:
+    """Without the spacing that JSON allows."""
+    return _SPACING.sub("", " ".join(text.split()))
+
+
+def _is_unicode(text: str) -> bool:
+    """A command line passes bytes that are not UTF-8 as halves of surrogate pairs."""
+    return not re.search("[\ud800-\udfff]", text)

@@ -1,0 +1,306 @@
+"""Reads keys, values and headers as their producer meant them.
+
+A schema registry's serializers name the schema before a key or value, or in a header
+(ottla/schemas/wire.py).
+
+A format that shows text which is not in the bytes must be known to sieve.py, or a search misses it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from typing import Final
+
+from ottla.client.cluster import Cluster
+from ottla.client.fetcher import ConsumerRecord
+from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.positions import time_text
+from ottla.schemas.state import Version
+from ottla.schemas.wire import Framed, unframe
+from ottla.tools.search.json_text import PARSED_BYTES_MAX, is_json
+from ottla.tools.search.schemas import LibraryNeeded, Schemas, SchemaSource
+from ottla.tools.search.shown import FormatError, Shown
+
+FORMATS: Final = ("auto", "json", "text", "avro", "hex")
+OFFSETS_TOPIC: Final = "__consumer_offsets"
+NUMBER_HEADERS: Final = frozenset(
+    {
+        *(
+            f"kafka_{prefix}original-{name}"
+            for prefix in ("", "dlt-")
+            for name in ("partition", "offset", "timestamp")
+        ),
+        *("kafka_deliveryAttempt", "kafka_replyPartition", "retry_topic-attempts"),
+        *("retry_topic-original-timestamp", "retry_topic-backoff-timestamp"),
+        *("x-original-partition", "x-original-offset", "x-original-timestamp"),
+    }
+)
+"""Spring for Apache Kafka and Spring Cloud Stream write these as big-endian integers."""
+
+_BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
+_SNIFFED_BYTES: Final = 2_048
+_MISSED: Final = "so a search can miss Avro and Protobuf records"
+_REFRESH_BURST: Final = 10
+"""Unknown ids that are looked up at once. After them, one a second is."""
+_REMEMBERED_MAX: Final = 1_000
+
+
+class Decoder:
+    """The decoder of one topic, for one thread.
+
+    `cluster` reads the registry's topic at the first need, into `schemas` if that is given.
+    `source` replaces that way to get schemas.
+    `schema_text` is an Avro schema for the values. ConfigError: it or `value_format` is not valid.
+    """
+
+    def __init__(
+        self,
+        topic: str,
+        cluster: Cluster | None = None,
+        schemas: Schemas | None = None,
+        schema_text: str = "",
+        value_format: str = "auto",
+        source: SchemaSource | None = None,
+    ) -> None:
+        if value_format not in FORMATS:
+            raise ConfigError(f"there is no format '{value_format}'; use {', '.join(FORMATS)}")
+        self.warning: str | None = None
+        """Why a search can miss records that name a schema. Show it with results."""
+        self._is_incomplete = False
+        """Whether the last reading of the registry's schemas has failed or stopped early."""
+        self._topic = topic
+        self._source = source or SchemaSource(cluster)
+        self._fault: str | None = None
+        """Why the registry's schemas cannot be used."""
+        self._next_refresh: float | None = None
+        self._found: dict[int | str, Version | str | None] = {}
+        """By id or GUID: the schema, why the user cannot use it, or None if it is unknown."""
+        self._found_changes = 0
+        self._schemas = schemas or Schemas()
+        self._format = value_format
+        self._pasted = None
+        if schema_text.strip():
+            from ottla.tools.search.avro_format import parse_schema
+
+            try:
+                self._pasted = parse_schema(schema_text)
+            except FormatError as error:
+                raise ConfigError(str(error)) from None
+
+    @property
+    def is_unmarked(self) -> bool:
+        """Whether values may be in a binary format that no header announces."""
+        return self._pasted is not None or self._topic == OFFSETS_TOPIC
+
+    @property
+    def schema_changes(self) -> int:
+        return self._schemas.changes
+
+    def versions(self) -> list[Version]:
+        """The registry's schemas. The user may lack the right to some of them."""
+        if self._next_refresh is None:
+            self.refresh()
+        return [] if self._fault else self._schemas.all_versions()
+
+    def refresh(self) -> None:
+        """Get the schemas that are new."""
+        began, self._fault = time.monotonic(), None
+        topic, changes = self._schemas.topic, self._schemas.changes
+        self._is_incomplete = False
+        try:
+            if not self._source.refresh(self._schemas):
+                self._is_incomplete = True
+                self.warning = f"only a part of topic '{topic}' is read, {_MISSED}"
+        except FormatError as error:
+            self._fault = str(error)
+        except OttlaError as error:
+            self._is_incomplete = True
+            self.warning = f"the schemas of topic '{topic}' cannot be read, {_MISSED}: {error}"
+            if not self._schemas.all_versions():
+                self._fault = self.warning
+        # Look-ups in vain take at most a tenth of the time. A useful one delays no other.
+        is_useful = self._schemas.changes != changes and not self._is_incomplete
+        pause = 0.0 if is_useful else max(1.0, 10 * (time.monotonic() - began))
+        earliest = began - _REFRESH_BURST
+        self._next_refresh = max(self._next_refresh or earliest, earliest) + pause
+
+    def key(self, record: ConsumerRecord) -> Shown:
+        data = record.key
+        if data is None or self._format == "hex":
+            return _plain(data, "hex")
+        if self._topic == OFFSETS_TOPIC:
+            return _internal(data, None)
+        framed = unframe(data, record.headers, is_key=True)
+        if framed is None and len(data) == 4 and data[0] == 0:  # IntegerSerializer
+            return _number(data)
+        return self._guess(data, framed, None, is_key=True)
+
+    def value(self, record: ConsumerRecord, value_format: str | None = None) -> Shown:
+        data, wanted = record.value, value_format or self._format
+        if data is None or wanted in ("hex", "text"):
+            return _plain(data, wanted)
+        if self._topic == OFFSETS_TOPIC and wanted != "avro":
+            return _internal(record.key or b"", data)
+        framed = unframe(data, record.headers)
+        if wanted == "json":
+            found = _json(data, data if framed is None else framed.payload)
+            if found is None and framed and (decoded := self._guess(data, framed, None)).version:
+                return decoded
+            return found or _plain(data, "text", _size_note(data) or "the value is not JSON")
+        note = None
+        if wanted == "avro" or self._pasted is not None:
+            try:
+                return self._avro(data, framed)
+            except FormatError as error:
+                note = str(error)
+        return _plain(data, "hex", note) if wanted == "avro" else self._guess(data, framed, note)
+
+    def header(self, name: str, data: bytes | None) -> Shown:
+        if data and name in NUMBER_HEADERS and len(data) <= 8 and not data.isdigit():
+            is_time = name.endswith("timestamp") and data[0] < 0x80
+            return _number(data, time_text(int.from_bytes(data)) if is_time else None)
+        return _plain(data, "auto")
+
+    def _guess(
+        self, data: bytes, framed: Framed | None, note: str | None, *, is_key: bool = False
+    ) -> Shown:
+        if framed is None:
+            return _unframed(data, note)
+        found = self._find(framed.schema)
+        version = found if isinstance(found, Version) else None
+        kind = version and version.content.kind
+        reason = None
+        is_lacking = isinstance(found, str) and self._fault is None  # the right to the subject
+        if version and kind != "JSON":
+            try:
+                return self._decode(data, framed, version)
+            except FormatError as error:
+                reason, is_lacking = str(error), isinstance(error, LibraryNeeded)
+        is_json_likely = kind == "JSON" or framed.payload[:1] in (b"{", b"[")
+        if is_json_likely and (shown := _json(data, framed.payload)):
+            shown.version = version if kind == "JSON" else None
+            return shown
+        has_prefix = len(framed.payload) < len(data)
+        if kind == "JSON":
+            note = _size_note(data) or "the value names a JSON Schema, but is not JSON"
+        elif version is None and (not has_prefix or _is_likely_id(framed.schema)):
+            note = reason = found if isinstance(found, str) else self._unknown(framed.schema)
+        is_long = has_prefix and len(data) == 8 and data[1] == 0  # LongSerializer
+        is_long = is_long and not self._is_of_topic(framed.schema, is_key)
+        if reason and (is_lacking or not is_long) and self.warning is None:
+            self.warning = f"some records are not decoded, so a search can miss them: {reason}"
+        if is_long:
+            return _number(data, reason if is_lacking else None)
+        note = note or reason
+        is_prefix = has_prefix and (version is not None or data[0] == 0)
+        return _plain(data, "hex", note) if is_prefix else _unframed(data, note)
+
+    def _unknown(self, schema: int | str) -> str:
+        if self._is_incomplete:
+            return f"schema {schema} is not among those that are loaded so far"
+        reason = self._source.unknown(self._schemas, schema)
+        return reason if schema in self._found else f"{reason}, unless it is very new"
+
+    def _is_of_topic(self, schema: int | str, is_key: bool) -> bool:
+        subject = f"{self._topic}-{'key' if is_key else 'value'}"
+        return not self._fault and any(one.subject == subject for one in self._schemas.find(schema))
+
+    def _decode(self, data: bytes, framed: Framed, version: Version) -> Shown:
+        if note := _size_note(data):
+            raise FormatError(note)
+        text = self._schemas.decoder(version)(framed.payload)
+        return Shown(
+            "Avro" if version.content.kind == "AVRO" else "Protobuf", data, text, None, version
+        )
+
+    def _avro(self, data: bytes, framed: Framed | None) -> Shown:
+        from ottla.tools.search.avro_format import decode
+
+        if note := _size_note(data):
+            raise FormatError(note)
+        if self._pasted is not None:
+            if framed is not None:
+                with contextlib.suppress(FormatError):
+                    return Shown("Avro", data, decode(data, self._pasted))
+            return Shown("Avro", data, decode(framed.payload if framed else data, self._pasted))
+        if framed is None:
+            raise FormatError("the value does not name a schema of a registry; paste its schema")
+        found = self._find(framed.schema)
+        if isinstance(found, str):
+            raise FormatError(found)
+        if found is None and self._is_incomplete:
+            raise FormatError(self._unknown(framed.schema))
+        if found is None or found.content.kind != "AVRO":
+            topic = self._schemas.topic
+            raise FormatError(f"topic '{topic}' has no Avro schema with id {framed.schema}")
+        return self._decode(data, framed, found)
+
+    def _find(self, schema: int | str) -> Version | str | None:
+        """The schema, why the user cannot use it, or None if it is unknown."""
+        if self._found_changes != self._schemas.changes or len(self._found) > _REMEMBERED_MAX:
+            self._found, self._found_changes = {}, self._schemas.changes
+        if schema in self._found:
+            return self._found[schema]
+        # A schema is registered before its first record, so one more look settles an unknown id.
+        is_settled = True
+        if self._next_refresh is None:
+            self.refresh()
+        elif self._fault or not self._schemas.find(schema):
+            is_settled = schema != 0 and time.monotonic() >= self._next_refresh
+            if is_settled:
+                self.refresh()
+        found: Version | str | None = self._fault
+        if found is None and (versions := self._schemas.find(schema)):
+            own = (f"{self._topic}-value", f"{self._topic}-key")
+            versions = sorted(versions, key=lambda one: [one.subject != name for name in own])
+            found = self._source.readable(versions) or str(self._schemas.no_right())
+        elif not is_settled or self._is_incomplete:
+            return found
+        self._found[schema] = found
+        return found
+
+
+def _is_likely_id(schema: int | str) -> bool:
+    """Other binary data starts with the same bytes by chance."""
+    return isinstance(schema, int) and 0 < schema < 2**24
+
+
+def _unframed(data: bytes, note: str | None) -> Shown:
+    is_likely = data[:64].removeprefix(_BYTE_ORDER_MARK).lstrip()[:1] in (b"{", b"[")
+    found = _json(data, data) if is_likely else None
+    return found or _plain(data, "auto", note or (is_likely and _size_note(data)) or None)
+
+
+def _size_note(data: bytes) -> str | None:
+    is_large = len(data) > PARSED_BYTES_MAX
+    return f"only values of up to {PARSED_BYTES_MAX:,} bytes are decoded" if is_large else None
+
+
+def _json(data: bytes, payload: bytes) -> Shown | None:
+    text = payload.removeprefix(_BYTE_ORDER_MARK)
+    is_valid = len(data) <= PARSED_BYTES_MAX and is_json(text)
+    return Shown("JSON", data, text.decode()) if is_valid else None
+
+
+def _number(data: bytes, note: str | None = None) -> Shown:
+    return Shown("number", data, str(int.from_bytes(data, signed=True)), note)
+
+
+def _plain(data: bytes | None, wanted: str, note: str | None = None) -> Shown:
+    r"""In text, a byte that is not UTF-8 is shown like \xff."""
+    if data is None:
+        return Shown("null", b"")
+    if wanted == "hex" or (wanted == "auto" and b"\0" in data[:_SNIFFED_BYTES]):
+        return Shown("hex", data, "", note)
+    return Shown("text", data, data.decode(errors="backslashreplace"), note)
+
+
+def _internal(key: bytes, value: bytes | None) -> Shown:
+    from ottla.tools.search.offsets_format import decode_key, decode_value
+
+    data = key if value is None else value
+    try:
+        return Shown("Kafka", data, decode_key(key) if value is None else decode_value(key, value))
+    except FormatError as error:
+        return _plain(data, "hex", str(error))

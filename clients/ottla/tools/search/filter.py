@@ -1,0 +1,111 @@
+"""Decides whether a record matches a search."""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import Sequence
+from functools import cached_property
+from itertools import islice
+from typing import Final
+
+from ottla.client.fetcher import ConsumerRecord
+from ottla.core.errors import ConfigError
+from ottla.core.hashing import partition_for_key
+from ottla.tools.search.comparison import Comparison
+from ottla.tools.search.conditions import Candidate, Condition, Contains, Field, Joined, Key, Part
+from ottla.tools.search.decoder import Decoder
+from ottla.tools.search.json_path import parse_path
+from ottla.tools.search.language import parse_filter, parse_where
+from ottla.tools.search.sieve import Sieve
+
+CONDITION_CHARACTERS_MAX: Final = 16_384
+MARKS_MAX: Final = 200
+"""In one text."""
+
+
+class Filter:
+    """A record matches if it meets all conditions that are not empty.
+
+    `key` is the whole key. `text` is a part of the key, the value or a header, in any case. Both
+    are compared with the stored text and with what the decoder shows. In JSON, spacing and escapes
+    do not count. A key or value that is a binary number matches only as a whole. `path` must exist
+    in the value, and lead to `equals` if that is given. `expressions` are in the filter language,
+    and `where` has the values of `ottla consume --where` (language.py).
+
+    ConfigError: a condition is not valid, or too long.
+    """
+
+    def __init__(
+        self,
+        decoder: Decoder,
+        key: str = "",
+        text: str = "",
+        path: str = "",
+        equals: str = "",
+        *,
+        expressions: Sequence[str] = (),
+        where: Sequence[str] = (),
+    ) -> None:
+        if (
+            max(map(len, (key, text, path, equals, *expressions, *where)))
+            > CONDITION_CHARACTERS_MAX
+        ):
+            raise ConfigError(f"a search has at most {CONDITION_CHARACTERS_MAX:,} characters")
+        self.decoder = decoder
+        self.too_large = 0
+        """How many values were too large to follow the path in them."""
+        self._schema_changes: int | None = None
+        """Those that the sieve knows."""
+        self._key_bytes = key.encode(errors="surrogateescape")
+        conditions: list[Condition] = []
+        if key:
+            conditions.append(Key(Comparison("=", json.dumps(key, ensure_ascii=False))))
+        if text:
+            conditions.append(Contains(text))
+        if path.strip() or equals:
+            conditions.append(Field(parse_path(path), Comparison("=" if equals else "", equals)))
+        conditions += (parse_filter(one) for one in expressions if one.strip())
+        conditions += (parse_where(one) for one in where if one.strip())
+        self._all = Joined("and", conditions)
+
+    def __bool__(self) -> bool:
+        return bool(self._all.conditions)
+
+    @cached_property
+    def sieve(self) -> Sieve | None:
+        """None if every record has to be decoded."""
+        if not self or self.decoder.is_unmarked:
+            return None
+        self._schema_changes = self.decoder.schema_changes
+        sieve = Sieve(self.decoder.versions())
+        self._all.narrow(sieve)
+        return sieve
+
+    def refresh(self) -> None:
+        """Call this before a scan of records that are newer than an earlier scan."""
+        if self._schema_changes is not None:
+            self.decoder.refresh()
+            if self._schema_changes != self.decoder.schema_changes:
+                vars(self).pop("sieve", None)
+
+    def key_partitions(self, count: int) -> set[int]:
+        """Where the default partitioners of Java and of librdkafka put the wanted key."""
+        key = self._key_bytes
+        return {partition_for_key(key, count), zlib.crc32(key) % count} if key else set()
+
+    def matches(self, record: ConsumerRecord) -> bool:
+        candidate = Candidate(record, self.decoder)
+        result = self._all.test(candidate)
+        self.too_large += result is None and candidate.is_too_large
+        return bool(result)
+
+    def marks(self, part: Part, text: str) -> list[range]:
+        """The places that match in `text`, which shows `part`. They are in order and apart."""
+        merged: list[range] = []
+        for one in sorted(islice(self._all.marks(part, text), MARKS_MAX), key=lambda x: x.start):
+            if merged and one.start <= merged[-1].stop:
+                merged[-1] = range(merged[-1].start, max(merged[-1].stop, one.stop))
+            else:
+                merged.append(one)
+        return merged

@@ -1,0 +1,122 @@
+"""Parses the filter language of the console, the command line and the HTTP API. Pure.
+
+    filter     = all {"or" all}
+    all        = one {"and" one}
+    one        = "not" one | "(" filter ")" | "contains" VALUE | subject [SIGN VALUE]
+    subject    = PATH | "key()" | "header(" VALUE ")"
+    SIGN       = "=" | "==" | "!=" | "<" | "<=" | ">" | ">=" | "contains"
+    VALUE      = a word | "a JSON string" | 'a text without escapes'
+
+Key and header have parentheses, so that they hide no field of the value.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Final, Literal, NoReturn
+
+from ottla.core.errors import ConfigError
+from ottla.tools.search.comparison import Comparison
+from ottla.tools.search.conditions import Condition, Contains, Field, Header, Joined, Key, Not
+from ottla.tools.search.json_path import QUOTED_NAME, parse_path
+from ottla.tools.search.json_text import NOT_JSON, parse
+
+TERMS_MAX: Final = 100
+"""Conditions, negations and pairs of parentheses in one filter, inclusive."""
+
+_WORD_END: Final = r"""(?u:(?![^\s()"']))"""
+_NO_KEYWORD: Final = rf"(?!(?:and|or){_WORD_END})"
+_PLAIN: Final = r"""(?u:[^\s()<>=!~&|,"'“”„\u2018])"""
+_PATH: Final = rf"{_NO_KEYWORD}(?:{QUOTED_NAME}|{_PLAIN})++"
+_VALUE: Final = rf""""(?:[^"\\]|\\.)*+"|'[^']*'|{_NO_KEYWORD}{_PLAIN}++"""
+_SIGN: Final = rf"[=!<>]=|[=<>]|contains{_WORD_END}"
+_WHERE: Final = re.compile(rf"((?>{QUOTED_NAME}|[^=<>])*+)(?:(?<![!~])==?\s*(.*))?", re.S)
+
+
+def parse_filter(text: str) -> Condition:
+    """ConfigError names the place of the fault."""
+    parser = _Parser(text)
+    condition = parser.joined("or")
+    if parser.rest:
+        parser.fail(
+            "a comparison, 'and' or 'or' (put a value with spaces or punctuation in quotes)"
+        )
+    return condition
+
+
+def parse_where(text: str) -> Condition:
+    """PATH or PATH=VALUE, where spaces and quotes need no care. Other text is a filter."""
+    found = _WHERE.fullmatch(text)
+    if found is None or not found[1].strip():
+        return parse_filter(text)
+    comparison = Comparison() if found[2] is None else Comparison("=", found[2] or '""')
+    return Field(parse_path(found[1]), comparison)
+
+
+class _Parser:
+    def __init__(self, text: str) -> None:
+        self._length = len(text)
+        self._terms = 0
+        self.rest = text.lstrip()
+
+    def joined(self, word: Literal["and", "or"]) -> Condition:
+        found: list[Condition] = []
+        while not found or self._accept(word + _WORD_END):
+            found.append(self.joined("and") if word == "or" else self._one())
+        return Joined(word, found) if len(found) > 1 else found[0]
+
+    def fail(self, expected: str) -> NoReturn:
+        place = f"character {self._length - len(self.rest) + 1}, '{self.rest[:20]}'"
+        raise ConfigError(
+            f"the filter is not valid at {place if self.rest else 'its end'}: write {expected}"
+        )
+
+    def _one(self) -> Condition:
+        self._terms += 1
+        if self._terms > TERMS_MAX:
+            self.fail(f"at most {TERMS_MAX} conditions, negations and parentheses")
+        if self._accept("not" + _WORD_END):
+            return Not(self._one())
+        if self._accept(r"\("):
+            inner = self.joined("or")
+            self._expect(r"\)", "'and', 'or' or ')'")
+            return inner
+        if self._accept("contains" + _WORD_END):
+            return Contains(self._compared("contains").string)
+        if self._accept(r"key\(\s*\)"):
+            return Key(self._comparison())
+        if self._accept(r"header\("):
+            name = self._compared("=").string
+            self._expect(r"\)", "')'")
+            return Header(name, self._comparison())
+        path = self._expect(_PATH, 'a condition, such as total > 100 or contains "some text"')
+        return Field(parse_path(path), self._comparison())
+
+    def _comparison(self) -> Comparison:
+        sign = self._accept(_SIGN).casefold().replace("==", "=")
+        return self._compared(sign) if sign else Comparison()
+
+    def _compared(self, sign: str) -> Comparison:
+        before = self.rest
+        text = self._expect(_VALUE, 'a value, such as 42, paid or "New York"')
+        if text[0] == "'":
+            text = json.dumps(text[1:-1], ensure_ascii=False)
+        elif text[0] == '"' and parse(text) is NOT_JSON:
+            self.rest = before
+            self.fail("each backslash twice, or use single quotes")
+        if sign == "contains" and text == '""':  # an unset shell variable would select everything
+            self.rest = before
+            self.fail("a text that is not empty")
+        return Comparison(sign, text)
+
+    def _expect(self, pattern: str, expected: str) -> str:
+        return self._accept(pattern) or self.fail(expected)
+
+    def _accept(self, pattern: str) -> str:
+        """Consume and return the next token, if it matches."""
+        found = re.match(pattern, self.rest, re.IGNORECASE | re.ASCII)
+        if found is None:
+            return ""
+        self.rest = self.rest[found.end() :].lstrip()
+        return found[0]

@@ -1,0 +1,300 @@
+"""Finds the matching records of a topic in bounded steps, oldest or newest first.
+
+Each partition is read in windows of whole batches. A log can only be read forwards, so a scan from
+the newest record guesses how many offsets make a window, and corrects the guess with each one. The
+filter's sieve tests many batches at once, then single batches, then single records. Only records
+that pass are decoded.
+
+Within a partition, the order is always that of the offsets. Partitions are merged by timestamp: the
+scan continues in the partition that is furthest behind. If a step runs out of time, it returns the
+matches that it has, although another partition may have earlier ones.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import heapq
+import math
+import time
+from collections import deque
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from typing import Final
+
+from ottla.client.fetcher import ConsumerRecord
+from ottla.core.errors import DecodeError
+from ottla.record.batch import ATTRIBUTES_POSITION, COMPRESSION_MASK, HEADER_SIZE, read_header
+from ottla.record.compression import Buffer, Compression, compress, decompress
+from ottla.tools.search.filter import Filter
+from ottla.tools.search.topic_log import Batch, Fetched, TopicLog, narrow
+
+STEP_BYTES: Final = 4 * 1024 * 1024
+"""The record with which a step's result reaches this size is its last."""
+PENDING_BYTES: Final = 8 * 1024 * 1024
+"""For the matches that all partitions keep. Each may keep one record, whatever its size."""
+WINDOW_BYTES_MIN: Final = 64 * 1024
+WINDOW_BYTES_MAX: Final = 512 * 1024
+"""A broker copies a response for the console several times, and its other clients wait."""
+WINDOW_FETCHES_MAX: Final = 4
+GROUP_BYTES: Final = 256 * 1024
+"""The sieve tests about so many unpacked bytes at once."""
+RUN_BATCHES: Final = 128
+UNFILTERED_SECONDS: Final = 10.0
+"""Without a filter, a step may take this long to keep the order of time."""
+_CODEC_POSITION: Final = ATTRIBUTES_POSITION + 1
+
+
+def size_of(record: ConsumerRecord) -> int:
+    """About how much memory a record needs, in bytes."""
+    headers = sum(len(name) + len(value or b"") + 100 for name, value in record.headers)
+    return len(record.key or b"") + len(record.value or b"") + headers + 100
+
+
+@dataclass(slots=True)
+class _Partition:
+    index: int
+    unread: range
+    is_likely: bool
+    """Whether the wanted key belongs here."""
+    timestamp: float
+    """Of the place that was read last."""
+    window_bytes: int
+    pending: deque[ConsumerRecord] = field(default_factory=deque)
+    """Matches that were not returned yet."""
+    bytes_per_offset: float = 1_000.0
+    is_sampled: bool = False
+
+
+class Scan:
+    """Searches `ranges`, which are parts of a result of `log.ranges`."""
+
+    def __init__(
+        self,
+        log: TopicLog,
+        ranges: Mapping[int, range],
+        wanted: Filter | None = None,
+        newest_first: bool = False,
+    ) -> None:
+        self._log = log
+        self._wanted = wanted or None
+        self._backwards = newest_first
+        likely = wanted.key_partitions(len(log.partitions)) if wanted else set()
+        timestamp = math.inf if newest_first else -math.inf
+        window_bytes = WINDOW_BYTES_MIN * (4 if wanted else 1)
+        self._partitions = [
+            _Partition(index, offsets, index in likely, timestamp, window_bytes)
+            for index, offsets in ranges.items()
+        ]
+        self._total = self.left
+
+    @property
+    def cursor(self) -> dict[int, int]:
+        """Where each partition continues: the start of its range, or the stop if newest first."""
+        ranges = {one.index: self._rest(one) for one in self._partitions}
+        return {index: one.stop if self._backwards else one.start for index, one in ranges.items()}
+
+    @property
+    def left(self) -> int:
+        """Offsets that are not searched yet. Compaction and transactions make records fewer."""
+        return sum(len(self._rest(one)) for one in self._partitions)
+
+    @property
+    def searched(self) -> int:
+        return self._total - self.left
+
+    @property
+    def is_done(self) -> bool:
+        return not self.left
+
+    def step(
+        self, limit: int, seconds: float = 1.0, bytes_max: int = STEP_BYTES
+    ) -> list[ConsumerRecord]:
+        """Return the next matches: up to `limit` and `bytes_max`, or those found within `seconds`.
+
+        Every step makes progress. It overruns its time by at most one window or one record.
+        """
+        deadline = time.monotonic() + (seconds if self._wanted else UNFILTERED_SECONDS)
+        queue = [self._entry(n) for n, one in enumerate(self._partitions) if self._rest(one)]
+        heapq.heapify(queue)
+        records: list[ConsumerRecord] = []
+        size_bytes = 0
+        is_late = False
+        while queue and len(records) < limit and size_bytes < bytes_max:
+            number = heapq.heappop(queue)[-1]
+            partition = self._partitions[number]
+            if partition.pending:
+                records.append(partition.pending.popleft())
+                size_bytes += size_of(records[-1])
+            elif is_late:
+                continue
+            else:
+                self._search(partition, limit, deadline)
+                is_late = time.monotonic() >= deadline
+            if partition.pending or partition.unread:
+                heapq.heappush(queue, self._entry(number))
+        return records
+
+    def _entry(self, number: int) -> tuple[bool, float, bool, int]:
+        """The least entry is next."""
+        one = self._partitions[number]
+        timestamp = one.pending[0].timestamp if one.pending else one.timestamp
+        timestamp = -timestamp if self._backwards else timestamp
+        return not one.is_likely, timestamp, not one.pending, number
+
+    def _rest(self, partition: _Partition) -> range:
+        unread = partition.unread
+        if not partition.pending:
+            return unread
+        offset = partition.pending[0].offset
+        return range(unread.start, offset + 1) if self._backwards else range(offset, unread.stop)
+
+    def _passed(self, partition: _Partition, start: int, stop: int) -> None:
+        """Note that the search has gone through these offsets."""
+        unread = partition.unread
+        if self._backwards:
+            partition.unread = range(unread.start, max(unread.start, min(start, unread.stop)))
+        else:
+            partition.unread = range(min(unread.stop, max(stop, unread.start)), unread.stop)
+
+    def _search(self, partition: _Partition, limit: int, deadline: float) -> None:
+        """Search one window, or the part of it for which there is time and memory."""
+        window, batches = (self._last_window if self._backwards else self._first_window)(partition)
+        if batches and not partition.is_sampled:
+            self._sample(partition, batches[0])
+        before = partition.unread
+        bytes_left = PENDING_BYTES // len(self._partitions)
+        for group, plains in self._groups(batches):
+            for record in self._candidates(partition, group, plains):
+                self._passed(partition, record.offset, record.offset + 1)
+                partition.timestamp = record.timestamp
+                if self._wanted is None or self._wanted.matches(record):
+                    partition.pending.append(record)
+                    bytes_left -= size_of(record)
+                if len(partition.pending) >= limit or bytes_left <= 0:
+                    partition.window_bytes = max(WINDOW_BYTES_MIN, partition.window_bytes // 2)
+                    return
+                if time.monotonic() >= deadline:
+                    return
+            last = read_header(group[-1])
+            self._passed(partition, last.base_offset, last.next_offset)
+            if self._wanted is not None:
+                partition.timestamp = last.base_timestamp if self._backwards else last.max_timestamp
+            if time.monotonic() >= deadline and partition.unread != before:
+                return
+        self._passed(partition, window.start, window.stop)
+        partition.window_bytes = min(WINDOW_BYTES_MAX, partition.window_bytes * 4)
+
+    def _sample(self, partition: _Partition, batch: Batch) -> None:
+        """Decode one value. The sieve drops records whose schema is unknown without a warning."""
+        partition.is_sampled = True
+        if self._wanted is None or self._wanted.sieve is None:
+            return
+        with contextlib.suppress(DecodeError):  # the scan reports it, if the batch can match
+            plain = bytes(self._log.unpack(batch))
+            records = self._log.records(
+                partition.index, batch, plain, partition.unread, backwards=False, passes=None
+            )
+            if (first := next(iter(records), None)) is not None:
+                self._wanted.decoder.value(first, "auto")
+
+    def _fetch(self, partition: _Partition, offsets: range, bytes_max: int) -> Fetched:
+        sieve = self._wanted.sieve if self._wanted else None
+        return self._log.fetch(partition.index, offsets, bytes_max, sieve.passes if sieve else None)
+
+    def _first_window(self, partition: _Partition) -> tuple[range, list[Batch]]:
+        fetched = self._fetch(partition, partition.unread, partition.window_bytes)
+        return fetched.offsets, fetched.batches
+
+    def _last_window(self, partition: _Partition) -> tuple[range, list[Batch]]:
+        """The last batches of what is unread, in reverse. Compaction leaves gaps of any length."""
+        unread = partition.unread
+        width = min(len(unread), math.ceil(partition.window_bytes / partition.bytes_per_offset))
+        while True:
+            low = start = reached = unread.stop - width
+            batches: list[Batch] = []
+            size_bytes = 0
+            for attempt in range(WINDOW_FETCHES_MAX):
+                expected = (unread.stop - reached) * partition.bytes_per_offset * 1.1
+                # After a wrong guess, the next ones are generous.
+                wanted = max(round(expected), size_bytes * attempt, WINDOW_BYTES_MIN)
+                offsets = range(reached, unread.stop)
+                fetched = self._fetch(partition, offsets, min(wanted, WINDOW_BYTES_MAX * 5 // 4))
+                batches += fetched.batches
+                size_bytes += fetched.size_bytes
+                start, reached = min(start, fetched.offsets.start), fetched.offsets.stop
+                if reached == unread.stop:
+                    measured = size_bytes / (reached - start)
+                    partition.bytes_per_offset = max(
+                        measured, partition.bytes_per_offset / 16, 1e-9
+                    )
+                    return range(start, reached), batches[::-1]
+            width = max(1, min((reached - low) // 2, unread.stop - reached))
+            partition.bytes_per_offset = size_bytes / (reached - start) or 1.0
+
+    def _groups(self, batches: list[Batch]) -> Iterator[tuple[list[Batch], list[Buffer]]]:
+        """Yield batches with their unpacked records, about GROUP_BYTES at a time.
+
+        Batches that cannot have a match may come without their records.
+        """
+        bytes_max = GROUP_BYTES if self._wanted else 0
+        for start in range(0, len(batches), RUN_BATCHES):
+            run = batches[start : start + RUN_BATCHES]
+            if self._is_ruled_out(run):
+                yield run, []
+                continue
+            first = size_bytes = 0
+            plains: list[Buffer] = []
+            for end, batch in enumerate(run, 1):
+                is_packed = batch[_CODEC_POSITION] & COMPRESSION_MASK
+                plains.append(self._log.unpack(batch) if is_packed else batch[HEADER_SIZE:])
+                size_bytes += len(plains[-1])
+                if size_bytes >= bytes_max or end == len(run):
+                    yield run[first:end], plains
+                    first, size_bytes, plains = end, 0, []
+
+    def _is_ruled_out(self, run: list[Batch]) -> bool:
+        """Test many small batches with one call of each codec. Each call costs about 10 µs."""
+        sieve = self._wanted.sieve if self._wanted else None
+        if sieve is None or len(run) < RUN_BATCHES // 8 or sum(map(len, run)) > GROUP_BYTES:
+            return False
+        plains = []
+        for number in {batch[_CODEC_POSITION] & COMPRESSION_MASK for batch in run}:
+            if number not in _joinable_codecs():
+                return False
+            parts = [
+                b[HEADER_SIZE:] for b in run if b[_CODEC_POSITION] & COMPRESSION_MASK == number
+            ]
+            try:
+                plains.append(decompress(b"".join(parts), Compression(number), GROUP_BYTES * 8))
+            except DecodeError:
+                return False
+        return not sieve.passes(b"".join(plains))
+
+    def _candidates(
+        self, partition: _Partition, group: list[Batch], plains: list[Buffer]
+    ) -> Iterator[ConsumerRecord]:
+        sieve = self._wanted.sieve if self._wanted else None
+        passes = sieve.passes if sieve else None
+
+        def part_passes(part: range) -> bool:
+            return passes is None or passes(b"".join(plains[part.start : part.stop]))
+
+        numbers = range(len(plains))
+        if numbers and part_passes(numbers):
+            for number in narrow(numbers, part_passes, backwards=False):
+                yield from self._log.records(
+                    partition.index,
+                    group[number],
+                    bytes(plains[number]),
+                    partition.unread,
+                    backwards=self._backwards,
+                    passes=passes,
+                )
+
+
+@cache
+def _joinable_codecs() -> set[Compression]:
+    """The codecs whose library reads several frames as one. Raw snappy has no frames."""
+    codecs = set(Compression) - {Compression.SNAPPY}
+    return {one for one in codecs if decompress(compress(b"a", one) * 2, one) == b"aa"}

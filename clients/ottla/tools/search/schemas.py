@@ -1,0 +1,241 @@
+"""The schemas of a schema registry, for decoding, and where a user gets them.
+
+By default they are read from the topic in which Ottla, Confluent's registry and Karapace store
+them. A reader then needs no address of a registry, and sends no request to one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+from ottla.client.cluster import Cluster
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.schemas import formats
+from ottla.schemas.state import Content, RegistryState, Version
+from ottla.tools.search.json_text import parse
+from ottla.tools.search.shown import FormatError
+from ottla.tools.search.topic_log import TopicLog
+
+KEPT_BYTES_MAX: Final = 256 * 1024 * 1024
+COMPILED_MAX: Final = 100
+READ_SECONDS: Final = 3.0
+"""How long a request of the console or the HTTP API loads schemas. The next one continues."""
+
+_Texts = tuple[tuple[str, str], ...]
+Decode = Callable[[bytes], str]
+"""Turns a payload into JSON text. FormatError."""
+
+
+class TopicNotReadable(FormatError):
+    """The client lacks the right to read the registry's topic."""
+
+
+class LibraryNeeded(FormatError):
+    """Decoding needs a library that is not installed."""
+
+
+class _NotLoaded(FormatError):
+    """Compiling did not finish. The next attempt waits as long as this one took."""
+
+    retry_at = 0.0
+
+
+class Schemas:
+    """A cache that threads and users can share. A `SchemaSource` fills it for each user."""
+
+    def __init__(self, topic: str = "_schemas") -> None:
+        self.topic = topic
+        self.changes = 0
+        """Grows whenever the schemas may have changed."""
+        self._lock = threading.RLock()
+        self._forget(b"")
+
+    def _forget(self, log_id: bytes) -> None:
+        self.changes += 1
+        self.place = (log_id, 0)
+        """The log that is read, and the offset of its next record."""
+        self._size_bytes = 0
+        self._state = RegistryState()
+        self._unkeyed = RegistryState()
+        """Schemas in records without a valid key. No registry serves them, but they decode."""
+        self._compiled: dict[tuple[str, str, _Texts], Decode | FormatError] = {}
+        """By kind, text and referenced texts: a version can come to mean another schema."""
+        self._referenced: dict[Content, _Texts] = {}
+        """Valid until the next change."""
+
+    @property
+    def is_full(self) -> bool:
+        return self._size_bytes > KEPT_BYTES_MAX
+
+    @contextlib.contextmanager
+    def state(self) -> Iterator[RegistryState]:
+        """The state does not change inside the block."""
+        with self._lock:
+            yield self._state
+
+    def add(
+        self,
+        asked: tuple[bytes, int],
+        log_id: bytes,
+        records: Iterable[tuple[int, bytes | None, bytes | None]],
+        next_offset: int,
+    ) -> None:
+        """Replay what a log returned for the place `asked`. Another log replaces all schemas."""
+        with self._lock:
+            if asked[0] != self.place[0] or asked[1] > self.place[1]:
+                return  # another thread has found a new log
+            if log_id != self.place[0]:
+                self._forget(log_id)
+            for offset, key, value in records:
+                if offset >= self.place[1]:
+                    self._note(value, key, offset)
+            self.place = (log_id, max(next_offset, self.place[1]))
+
+    def refresh(self, cluster: Cluster) -> bool:
+        """Read the schemas that are new from the topic. Return whether that was all of them.
+
+        FormatError: the topic does not exist, or this client may not read it.
+        """
+        try:
+            if failure := cluster.refresh([self.topic]).get(self.topic):
+                raise failure
+            log_id = str(cluster.topics[self.topic].topic_id).encode()
+            return self._read(TopicLog(cluster, self.topic), log_id)
+        except ProtocolError as error:
+            if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                raise self.no_topic() from None
+            if error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                raise self.no_right() from None
+            raise
+
+    def no_topic(self) -> FormatError:
+        return FormatError(f"there is no topic '{self.topic}' with schemas; paste a schema")
+
+    def no_right(self) -> FormatError:
+        return TopicNotReadable(
+            f"you need the right to read the schema's subject or topic '{self.topic}', "
+            "or paste a schema"
+        )
+
+    def find(self, schema: int | str) -> list[Version]:
+        """The versions that have this id or GUID."""
+        with self._lock:
+            if isinstance(schema, str):
+                return self._state.with_guid(schema)
+            return self._state.with_id(schema) or self._unkeyed.with_id(schema)
+
+    def all_versions(self) -> list[Version]:
+        with self._lock:
+            return [*self._unkeyed.all_versions(), *self._state.all_versions()]
+
+    def referenced_texts(self, content: Content) -> dict[str, str]:
+        """LookupError."""
+        with self._lock:
+            with contextlib.suppress(LookupError):
+                return self._unkeyed.referenced_texts(content)
+            return self._state.referenced_texts(content)
+
+    def decoder(self, version: Version) -> Decode:
+        """FormatError."""
+        compiled, content = self._compiled, version.content
+        with self._lock:
+            if len(self._referenced) > COMPILED_MAX:
+                self._referenced.clear()
+            if content not in self._referenced:
+                try:
+                    self._referenced[content] = tuple(self.referenced_texts(content).items())
+                except LookupError as error:
+                    raise FormatError(f"schema {version.id} cannot be used: {error}") from None
+            key = (content.kind, content.text, self._referenced[content])
+        found = compiled.get(key)
+        if found is None or (isinstance(found, _NotLoaded) and time.monotonic() >= found.retry_at):
+            began = time.monotonic()
+            try:
+                found = _compile(content, dict(key[2]))
+            except formats.Undecided as error:
+                found = _NotLoaded(str(error))
+                found.retry_at = began + 2 * (time.monotonic() - began)
+            except formats.InvalidSchema as error:
+                kind = LibraryNeeded if isinstance(error, formats.MissingLibrary) else FormatError
+                found = kind(str(error))
+            with self._lock:
+                compiled[key] = found
+                if len(compiled) > COMPILED_MAX:
+                    del compiled[next(iter(compiled))]
+        if isinstance(found, FormatError):
+            # A new one, since the remembered one would collect tracebacks.
+            raise type(found)(f"schema {version.id} cannot be used: {found}")
+        return found
+
+    def _read(self, log: TopicLog, log_id: bytes) -> bool:
+        offsets = log.ranges([0])[0]
+        with self._lock:
+            if log_id != self.place[0] or not offsets:
+                self._forget(log_id)
+        # The last record is always fetched, so that the broker checks this user's right.
+        start = max(offsets.start, min(self.place[1], offsets.stop - 1))
+        for one in log.read(0, range(start, offsets.stop)):
+            self.add((log_id, 0), log_id, [(one.offset, one.key, one.value)], one.offset + 1)
+            if self.is_full:
+                break
+        return not self.is_full
+
+    def _note(self, value: bytes | None, key: bytes | None = None, offset: int = 0) -> None:
+        if self.is_full:
+            return
+        self.changes += 1
+        self._size_bytes += len(value or b"") + 500
+        if self._state.replay(offset, key, value) is not None and value:
+            self._unkeyed.replay(offset, schema_key(parse(value)), value)
+        self._referenced.clear()
+
+
+class SchemaSource:
+    """How one user gets schemas: here from their topic, with the user's client."""
+
+    def __init__(self, cluster: Cluster | None) -> None:
+        self._cluster = cluster
+
+    def refresh(self, schemas: Schemas) -> bool:
+        """Add the new schemas, and return whether that was all of them.
+
+        FormatError: there are none for this user. OttlaError: they cannot be read at the moment.
+        """
+        if self._cluster is None:
+            raise schemas.no_right()
+        return schemas.refresh(self._cluster)
+
+    def readable(self, versions: Sequence[Version]) -> Version | None:
+        """One of the versions that the user may read."""
+        return versions[0]
+
+    def unknown(self, schemas: Schemas, schema: int | str) -> str:
+        """Why `refresh` has not added the schema with this id or GUID."""
+        return f"topic '{schemas.topic}' has no schema with id {schema}"
+
+
+def schema_key(value: object) -> bytes | None:
+    """The key that belongs to the value of a record of the registry's topic."""
+    match value:
+        case {"subject": str(subject), "version": int(version)}:
+            key = {"keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1}
+            return json.dumps(key, separators=(",", ":")).encode()
+    return None
+
+
+def _compile(content: Content, referenced: dict[str, str]) -> Decode:
+    schema = formats.parse(content.kind, content.text, referenced)
+
+    def decode_payload(payload: bytes) -> str:
+        try:
+            return schema.decode(payload)
+        except formats.InvalidValue as error:
+            start = "" if content.kind == "AVRO" else "the value does not fit its schema: "
+            raise FormatError(f"{start}{error}") from None
+
+    return decode_payload

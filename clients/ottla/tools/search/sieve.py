@@ -1,0 +1,190 @@
+r"""Rules out bytes that cannot contain a matching record, without decoding them. Pure.
+
+The bytes are those of one record, of a batch, or of many batches. All work on them happens in C.
+A sieve may pass too much, but it must never reject a record that the filter matches.
+
+A wanted text is cut into *words* wherever the shown text may differ from the bytes: at spaces, at
+JSON's punctuation and at escapes. Bytes pass if every word may be in them. A word may be there
+
+- as UTF-8, in any case;
+- with characters written as JSON's escapes: ``\u00fc``, ``\/``;
+- in an Avro value, if a schema has it, or if it looks like a number, a time or hex;
+- in one of Spring's numeric headers, if it looks like a number or a time.
+
+Bytes also pass if they contain the whole text as a big-endian integer, or as the bytes of its hex.
+A record that names a Protobuf schema always passes, since its bytes are shown in base64.
+"""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Final
+
+from ottla.schemas.state import Version
+from ottla.tools.search.json_text import parse, unescaped
+
+Test = Callable[[bytes], object]
+
+WORD_CHARACTERS_MAX: Final = 24
+WORDS_MAX: Final = 8
+"""Of one text. The longest are used."""
+
+_SEPARATOR: Final = re.compile(r'\\(?:u[0-9a-f]{0,4}|x[0-9a-f]{0,2}|.)?|[][{},:"\s\0-\x1f]', re.I)
+_RUN: Final = re.compile(r"[\0-\x7f]+|[^\0-\x7f]+")
+_AVRO_SCALAR: Final = re.compile(r"[-+.0-9a-f]+")
+_AVRO_CONSTANTS: Final = "null true false nan -infinity"
+_HEADER_NUMBER: Final = re.compile(r"[-.0-9]+|u?tc?|u|c")
+_HEADER_NAMES: Final = (b"original-", b"kafka_deliveryattempt", b"kafka_replyp", b"retry_topic-")
+_EXPONENT: Final = re.compile(rb"e(?<=[0-9]e)[-+]?[0-9]+[\s,}\]]")
+
+
+def folded(text: str) -> str:
+    """Lower case. Unlike `casefold`, it keeps ß, so each character has few spellings."""
+    return text.lower().replace("ς", "σ")
+
+
+def hex_bytes(text: str) -> bytes | None:
+    try:
+        return bytes.fromhex(text) or None
+    except ValueError:
+        return None
+
+
+@dataclass(slots=True)
+class _Word:
+    spelled: Test
+    """Finds the word in bytes whose ASCII letters are in lower case."""
+    may_be_in_avro: bool
+    may_be_in_header: bool
+
+
+@dataclass(slots=True)
+class _Text:
+    words: list[_Word]
+    literals: list[bytes]
+    may_have_exponent: bool
+
+
+class Sieve:
+    """`versions` are the registry's schemas. Without a requirement, everything passes."""
+
+    def __init__(self, versions: Sequence[Version]) -> None:
+        self._texts: list[_Text] = []
+        self._choices: list[list[Sieve]] = []
+        avro = [one for one in versions if one.content.kind == "AVRO"]
+        self._schema_words = folded(unescaped(" ".join({one.content.text for one in avro})))
+        self._names_avro = _schema_finder(avro)
+        self._names_protobuf = _schema_finder([x for x in versions if x.content.kind == "PROTOBUF"])
+
+    def require(self, text: str, *, may_be_binary: bool = False) -> None:
+        """`may_be_binary`: the text may be in a header, or in a field shown as number or as hex."""
+        literals = []
+        if may_be_binary:
+            if data := hex_bytes(text):
+                literals.append(data)
+            if re.fullmatch(r"[0-9]{1,18}", text := text.strip()):
+                literals.append(int(text).to_bytes(4 if int(text) < 2**32 else 8))
+        self._texts.append(_Text(self._words(text, may_be_binary), literals, False))
+
+    def require_value(self, text: str) -> None:
+        """A value inside JSON is the string `text`, or the JSON value that `text` spells."""
+        value = parse(text)
+        if type(value) in (int, Decimal):  # 12.50 may be written as 12.5 or as 1.25e1
+            digits = re.fullmatch(r"-?([0-9]+(?:\.[0-9]*[1-9])?)\.?0*", text.strip())
+            if digits:
+                self._texts.append(_Text(self._words(digits[1], False), [], True))
+        elif not isinstance(value, dict | list):
+            self.require(text)
+
+    def alternatives(self, count: int) -> list[Sieve]:
+        """Return sieves without requirements. Bytes have to pass one of them too."""
+        sieves = [copy.copy(self) for _ in range(count)]
+        for one in sieves:
+            one._texts, one._choices = [], []
+        self._choices.append(sieves)
+        return sieves
+
+    def passes(self, data: bytes) -> bool:
+        return self._may_match(data, data.lower()) or bool(self._names_protobuf(data))
+
+    def _may_match(self, data: bytes, lowered: bytes) -> bool:
+        for text in self._texts:
+            if not (
+                all(self._may_have(word, data, lowered) for word in text.words)
+                or any(literal in data for literal in text.literals)
+                or (text.may_have_exponent and _EXPONENT.search(lowered))
+            ):
+                return False
+        return all(any(one._may_match(data, lowered) for one in some) for some in self._choices)
+
+    def _may_have(self, word: _Word, data: bytes, lowered: bytes) -> bool:
+        return bool(
+            word.spelled(lowered)
+            or (word.may_be_in_avro and self._names_avro(data))
+            or (word.may_be_in_header and any(name in lowered for name in _HEADER_NAMES))
+        )
+
+    def _words(self, text: str, may_be_in_header: bool) -> list[_Word]:
+        runs = [run for part in _SEPARATOR.split(text) for run in _RUN.findall(part)]
+        # ASCII is found fastest, and long words are the rarest.
+        runs.sort(key=lambda run: (not run.isascii(), -len(run)))
+        words = []
+        for run in runs[:WORDS_MAX]:
+            word = folded(run)
+            may_be_in_avro = (
+                bool(_AVRO_SCALAR.fullmatch(word))
+                or word in _AVRO_CONSTANTS
+                or all(part in self._schema_words for part in word.split("."))  # a full name
+            )
+            is_number = may_be_in_header and bool(_HEADER_NUMBER.fullmatch(word))
+            words.append(_Word(_finder(run[-WORD_CHARACTERS_MAX:]), may_be_in_avro, is_number))
+        return words
+
+
+def _finder(word: str) -> Test:
+    spellings = [_spellings(character) for character in word]
+    any_way = re.compile(b"".join(map(_one_of, spellings))).search
+    if not word.isascii():
+        return any_way
+    # A regular expression is ten times slower than a literal, and few producers escape ASCII.
+    literal = word.lower().encode()
+    escapes = {one for ways in spellings for one in ways if len(one) > 1}
+    has_escape = re.compile(_one_of(escapes)).search
+    return lambda data: literal in data or (b"\\" in data and has_escape(data) and any_way(data))
+
+
+def _spellings(character: str) -> set[bytes]:
+    found = {b"\\/"} if character == "/" else set()
+    cases = {character, character.lower(), character.upper(), character.upper().lower()}
+    for one in cases | ({"ς"} if "σ" in cases else set()):
+        units = one.encode("utf-16-be", "surrogatepass").hex(" ", 2).encode().split()
+        found |= {one.encode(errors="surrogatepass").lower(), b"\\u" + b"\\u".join(units)}
+    return found
+
+
+def _one_of(literals: Iterable[bytes]) -> bytes:
+    return b"(?:%b)" % b"|".join(map(re.escape, sorted(literals)))
+
+
+def _schema_finder(versions: Sequence[Version]) -> Test:
+    """Finds the id or GUID of any of these schemas, before a key or value or in a header."""
+    if not versions:
+        return lambda data: False
+    guids = (hex_bytes(one.guid.replace("-", "")) for one in versions)
+    has_id = _any_of(b"\0", {one.id.to_bytes(4) for one in versions}, 3)
+    has_guid = _any_of(b"\1", {one[:4] for one in guids if one}, 1)
+    return lambda data: has_id(data) or has_guid(data)
+
+
+def _any_of(first: bytes, literals: set[bytes], shared: int) -> Test:
+    """Finds `first` before a literal. Literals are grouped by their first `shared` bytes."""
+    ends: dict[bytes, list[bytes]] = defaultdict(list)
+    for one in sorted(literals):
+        ends[one[:shared]].append(one[shared:])
+    choices = b"|".join(re.escape(start) + _one_of(rest) for start, rest in ends.items())
+    return re.compile(b"%b(?:%b)" % (re.escape(first), choices or b"(?!)")).search

@@ -1,0 +1,209 @@
+from ottla.tools.local.doctor import (
+    AddressFacts,
+    BrokerPlace,
+    ClusterFacts,
+    NodeFacts,
+    PartitionFacts,
+    ReportedProblem,
+    diagnose,
+)
+from ottla.tools.local.reachability import DialFailure
+
+ALL = frozenset({1, 2})
+
+
+def address(broker: int, **changes: object) -> AddressFacts:
+    values: dict[str, object] = {
+        "address": f"127.0.0.1:{9091 + broker}",
+        "broker_id": broker,
+        "brokers_seen": ALL,
+        "cluster_id": "x",
+        "controller_id": 1,
+    }
+    return AddressFacts(**{**values, **changes})  # type: ignore[arg-type]
+
+
+def node(broker: int, alive: bool = True, why: str = "") -> NodeFacts:
+    return NodeFacts(broker, f"127.0.0.1:{9091 + broker}", alive, why)
+
+
+def problems(facts: ClusterFacts) -> list[str]:
+    return [str(finding) for finding in diagnose(facts).findings]
+
+
+def test_all_is_well() -> None:
+    partition = PartitionFacts("t", 0, 1, (1, 2), (2, 1), 2)
+    facts = ClusterFacts([node(1), node(2)], [address(1), address(2)], [partition], "d", 1 << 40)
+    assert diagnose(facts).healthy
+
+
+def test_no_archive_is_a_hint_and_an_archive_on_some_brokers_is_a_finding() -> None:
+    def counts(has_archive: dict[int, bool]) -> tuple[int, int]:
+        found = diagnose(ClusterFacts(addresses=[address(1)], has_archive=has_archive))
+        return len(found.findings), len(found.hints)
+
+    assert counts({}) == counts({1: True, 2: True}) == (0, 0)
+    assert counts({1: False, 2: False}) == (0, 1)
+    assert counts({1: True, 2: False}) == (1, 0)
+
+
+def test_a_stopped_cluster_is_one_finding() -> None:
+    facts = ClusterFacts([node(1, False), node(2, False)], [address(1, error="refused")])
+    assert problems(facts) == ["the cluster is stopped; start it with 'ottla up'"]
+
+
+def test_a_dead_node_is_named_once_in_its_own_words() -> None:
+    facts = ClusterFacts(
+        [node(1), node(2, False, "node 2 stopped: disk full")],
+        [address(1, brokers_seen={1}), address(2, error="connection refused")],
+    )
+    assert problems(facts) == [
+        "node 2 stopped: disk full; start it again with 'ottla up --detach'; its data is kept"
+    ]
+
+
+def test_a_controller_that_does_not_respond_is_named_unless_it_is_known_as_stopped() -> None:
+    facts = ClusterFacts([node(1), node(2, False)], [address(1)], silent_voters=[2, 12])
+    assert [finding.problem for finding in diagnose(facts).findings] == [
+        "node 2 does not run",
+        "controller 12 does not respond to the active controller",
+    ]
+
+
+def test_a_node_that_is_cut_off_is_not_advised_to_recover_the_quorum() -> None:
+    cut_off = ReportedProblem("node 2", "no_quorum", "no leader", "run 'ottla recover controller'")
+    facts = ClusterFacts(addresses=[address(1, brokers_seen={1}), address(2)], problems=[cut_off])
+    assert problems(facts) == [
+        "node 2: no leader; controller 1 is active for other nodes: repair the network to it"
+    ]
+
+
+def test_an_advertised_address_that_does_not_respond() -> None:
+    facts = ClusterFacts(addresses=[address(1), address(2, error="timed out")])
+    assert problems(facts) == [
+        "broker 2 advertises 127.0.0.1:9093, which does not answer (timed out); start the broker, "
+        "or correct its advertised.listeners"
+    ]
+
+
+def test_an_advertised_address_of_the_other_side_is_explained() -> None:
+    facts = ClusterFacts(
+        asked=["192.168.7.1:9092"],
+        addresses=[
+            address(1),
+            address(2, error="connection refused", failure=DialFailure.REFUSED),
+        ],
+    )
+    (found,) = problems(facts)
+    assert found.startswith(
+        "broker 2 advertises 127.0.0.1:9093, which works only on the broker's own"
+    )
+
+
+def test_a_local_node_that_does_not_serve_is_no_matter_of_addresses() -> None:
+    facts = ClusterFacts(
+        [node(1), node(2)],
+        [address(1), address(2, error="connection refused", failure=DialFailure.REFUSED)],
+        asked=["elsewhere:9092"],
+    )
+    assert "the process runs but does not serve" in problems(facts)[0]
+
+
+def test_an_address_of_the_user_is_explained() -> None:
+    unknown = AddressFacts("broker-9:9092", None, error="…", failure=DialFailure.UNRESOLVED)
+    assert problems(ClusterFacts(addresses=[unknown]))[0].startswith(
+        "broker-9:9092 is a name that does not resolve here; correct it"
+    )
+
+
+def test_two_clusters() -> None:
+    facts = ClusterFacts(addresses=[address(1), address(2, cluster_id="y")])
+    assert "belong to 2 clusters (x, y)" in problems(facts)[0]
+
+
+def test_no_controller_and_views_that_differ() -> None:
+    facts = ClusterFacts(
+        [node(1), node(2), node(3)],
+        [
+            address(1, controller_id=None),
+            address(2, controller_id=None, brokers_seen=frozenset({2})),
+        ],
+    )
+    found = problems(facts)
+    assert "no broker knows an active controller" in found[0]
+    assert "127.0.0.1:9093 does not see broker 1" in found[1]
+    assert "node 3 runs but is not part of the cluster" in found[2]
+
+
+def test_partitions_that_are_offline_under_minimum_or_behind() -> None:
+    partitions = [
+        *(PartitionFacts("lost", index, None, (2, 3), (3,)) for index in range(4)),
+        PartitionFacts("short", 0, 1, (1, 2, 3), (1,), 2),
+        PartitionFacts("slow", 0, 1, (1, 2, 3), (1, 2), 2),
+        PartitionFacts("alone", 0, 1, (1,), (1,), 2),
+    ]
+    found = problems(ClusterFacts(addresses=[address(1), address(2)], partitions=partitions))
+    assert found == [
+        "4 partitions (lost-0, lost-1, lost-2, …) without a leader; start broker 3, which has "
+        "the data; if that is impossible, 'ottla leader elect --unclean' accepts the loss",
+        "1 partition (short-0) with fewer in-sync replicas than min.insync.replicas, so "
+        "writes with acks=all are refused; start broker 2, 3",
+        "1 partition (slow-0) with a replica that is not in sync; if it does not catch up by "
+        "itself, check broker 3",
+    ]
+
+
+def test_a_disk_that_is_nearly_full() -> None:
+    found = problems(ClusterFacts(data_folder="/data", free_bytes=5 << 20))
+    assert found[0].startswith("only 5 MiB are free on the disk of /data; free space")
+
+
+def test_a_client_that_is_refused_learns_what_to_name() -> None:
+    refused = address(1, error="the broker expects a user", failure=DialFailure.REFUSED_CLIENT)
+    assert problems(ClusterFacts(addresses=[refused])) == [
+        "the broker expects a user; name your user with --user, or the cluster with --cluster"
+    ]
+
+
+def test_a_problem_that_nodes_report_replaces_the_guess_at_its_cause() -> None:
+    problems = [
+        ReportedProblem(node, "directory_missing", "a disk is missing", "mount it")
+        for node in ("node 1", "node 2")
+    ]
+    address = AddressFacts("a:1", 1, brokers_seen=frozenset({1, 2}), controller_id=1)
+    leaderless = PartitionFacts("t", 0, None, (1, 2), ())
+    facts = ClusterFacts(addresses=[address], partitions=[leaderless], problems=problems)
+    assert [str(one) for one in diagnose(facts).findings] == [
+        "node 1, node 2: a disk is missing; mount it"
+    ]
+
+
+def on_machines(hosts: str, racks: str, *replicas: int) -> list[str]:
+    """Broker n is on the n-th host and in the n-th rack. The rack - means none."""
+    places = {
+        broker: BrokerPlace(host, None if rack == "-" else rack)
+        for broker, (host, rack) in enumerate(zip(hosts.split(), racks, strict=True), 1)
+    }
+    partitions = [PartitionFacts("t", 0, 1, replicas, replicas)]
+    return problems(ClusterFacts(addresses=[address(1)], partitions=partitions, places=places))
+
+
+def test_replicas_on_one_machine_are_found_with_what_mends_it() -> None:
+    (found,) = on_machines("a a b c", "xxyz", 1, 2, 3)
+    assert "(t-0) with several replicas on one machine; run 'ottla reassign plan" in found
+    for racks in ("----", "wxyz", "xxxx", "xxyy"):
+        assert "a broker.rack of their own" in on_machines("a a b c", racks, 1, 2, 3)[0]
+    assert "3 replicas need 3 machines" in on_machines("a a b", "xxy", 1, 2, 3)[0]
+    assert on_machines("a a b c", "xxyz", 1, 3, 4) == []
+
+
+def test_a_cluster_on_one_machine_gets_no_warning_about_machines() -> None:
+    assert on_machines("localhost 127.0.0.1 127.0.0.1 ::1", "----", 1, 2, 3) == []
+    assert on_machines("laptop laptop laptop", "xyz", 1, 2, 3) == []
+
+
+def test_one_dead_machine_does_not_suggest_a_new_cluster():
+    alive = AddressFacts("a:9092", 1, brokers_seen=frozenset({1}), controller_id=1)
+    facts = ClusterFacts(addresses=[alive, AddressFacts("b:9092", None, "no route to host")])
+    (finding,) = diagnose(facts).findings
+    assert "other brokers respond" in str(finding)

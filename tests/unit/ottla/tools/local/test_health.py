@@ -1,0 +1,95 @@
+from __future__ import annotations
+
+import errno
+import os
+import socket
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from ottla.client.network import reason_of
+from ottla.core.errors import OttlaError
+from ottla.tools.local import health
+from ottla.tools.local.health import failure_of, observe
+from ottla.tools.local.reachability import DialFailure
+
+
+def os_error(number: int) -> OSError:
+    return OSError(number, os.strerror(number))
+
+
+@pytest.mark.parametrize(
+    ("error", "failure"),
+    [
+        (socket.gaierror(-2, "Name or service not known"), DialFailure.UNRESOLVED),
+        (os_error(errno.ECONNREFUSED), DialFailure.REFUSED),
+        (os_error(errno.ECONNRESET), DialFailure.CLOSED),
+        (TimeoutError(), DialFailure.SILENT),
+        (os_error(errno.EHOSTUNREACH), DialFailure.SILENT),
+        (os_error(errno.ENETUNREACH), DialFailure.SILENT),
+        (os_error(errno.EACCES), DialFailure.OTHER),
+    ],
+)
+def test_the_clients_words_say_what_kind_of_failure_it_was(
+    error: OSError, failure: DialFailure
+) -> None:
+    assert failure_of(reason_of(error, 3000)) is failure
+
+
+class Asked:
+    """A cluster that is asked from afar: each broker's listener, None for one that is silent."""
+
+    def __init__(self, listeners: list[str | None], host: str = "host-{}") -> None:
+        self._listeners = listeners
+        self._host = host
+
+    def describe_cluster(self) -> Any:
+        brokers = [
+            SimpleNamespace(
+                broker_id=number, host=self._host.format(number), port=9092, fenced=False
+            )
+            for number in range(len(self._listeners))
+        ]
+        return SimpleNamespace(brokers=brokers, cluster_id="c", controller_id=0)
+
+    def list_topics(self, *, internal: bool) -> list[Any]:
+        return []
+
+    def describe_configs(self, resource: Any) -> list[Any]:
+        value = self._listeners[int(resource.name)]
+        if value is None:
+            raise OttlaError("it does not answer")
+        return [
+            SimpleNamespace(name="http.listener", value=value or None),
+            SimpleNamespace(name="log.level", value="info"),
+        ]
+
+
+@pytest.fixture(autouse=True)
+def controller(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The quorum's leader is broker 1, while DescribeCluster names broker 0."""
+    monkeypatch.setattr(health, "active_controller", lambda *_: 1)
+
+
+def test_the_active_controller_is_the_leader_of_the_quorum() -> None:
+    seen = observe(cast(Any, Asked(["", ""])), "host-0:9092", None)
+    assert seen.controller_id == 1
+    assert [row.controller for row in seen.brokers] == [False, True]
+
+
+def test_an_ipv6_address_is_shown_as_it_can_be_typed() -> None:
+    seen = observe(cast(Any, Asked(["[::]:9404"], host="::1")), "[::1]:9092", None)
+    assert [(row.address, row.http) for row in seen.brokers] == [("[::1]:9092", "[::1]:9404")]
+
+
+def test_where_brokers_tell_of_themselves_is_known_from_their_settings() -> None:
+    asked = Asked(["127.0.0.1:1", "0.0.0.0:9404", "[::]:9404", "", None])
+    seen = observe(cast(Any, asked), "host-0:9092", None)
+    assert [row.http for row in seen.brokers] == [
+        "127.0.0.1:1",
+        "host-1:9404",
+        "host-2:9404",
+        None,
+        None,
+    ]
