@@ -39,8 +39,7 @@ def test_the_readme_and_the_safety_page_name_as_many_losses():
 
 @pytest.mark.parametrize("kind", ProblemKind, ids=lambda kind: kind.value)
 def test_every_problem_has_a_recovery_and_an_alert(kind):
-    page = "clocks.md" if kind.value.startswith("clock_") else "recovery.md"
-    assert f"`{kind.value}`" in (DOCS / "operate" / page).read_text("utf-8")
+    assert f"`{kind.value}`" in (DOCS / "operate/recovery.md").read_text("utf-8")
     older = {"disk_full": "directory_full == 1", "log_directory_offline": "directory_online == 0"}
     alerts = (ROOT / "deploy/prometheus/alerts.yml").read_text("utf-8")
     assert older.get(kind.value, f'ottla_node_problem{{kind="{kind.value}"}}') in alerts

@@ -1,4 +1,4 @@
-"""Real nodes with wrong wall clocks delete nothing early (docs/operate/clocks.md)."""
+"""Real nodes with wrong wall clocks delete nothing early (docs/operate/operating.md#clocks)."""
 
 import time
 
