@@ -52,7 +52,7 @@ PAGES = [
     ROOT / "deploy" / "README.md",
 ]
 WITH_USERS = (
-    ROOT / "docs/deploy/users.md",
+    ROOT / "docs/deploy/authentication.md",
     ROOT / "docs/deploy/access-control.md",
     ROOT / "docs/deploy/security.md",
 )

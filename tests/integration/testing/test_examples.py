@@ -22,7 +22,9 @@ def test_no_reset_touched_the_other_cluster(ottla_cluster):
 
 def test_the_python_examples_pass(pytester: pytest.Pytester) -> None:
     pytester.makeini("[pytest]\nottla_brokers = 1\n")
-    pytester.makepyfile("\n".join([*blocks(PAGE, "python"), LAST_TEST]))
+    # A block that begins with a file's name belongs to the project of serving/test_examples.py.
+    examples = [block for block in blocks(PAGE, "python") if not block.startswith("# ")]
+    pytester.makepyfile("\n".join([*examples, LAST_TEST]))
     pytester.runpytest_subprocess().assert_outcomes(passed=5)
 
 
