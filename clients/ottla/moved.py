@@ -63,6 +63,7 @@ PACKAGES: Final = {
     "certificates": "ottla.core.certificates",
     "local": "ottla.tools.local",
     "reassignment": "ottla.core.reassignment",
+    "search": "ottla.tools.search",
 }
 """The packages that have moved with all their modules."""
 

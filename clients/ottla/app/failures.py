@@ -9,6 +9,7 @@ from typing import Final
 from confluent_kafka import Message
 
 from ottla.app.calls import headers_of
+from ottla.app.causes import Cause, cause_of
 from ottla.app.codecs import UndecodableError
 from ottla.app.errors import Reject, SendError, describe
 from ottla.app.interfaces import Services
@@ -114,3 +115,8 @@ def _cut(name: str, text: bytes) -> bytes:
     size = _SHORT_HEADER_BYTES_MAX
     part = text[-size:] if name.endswith("stacktrace") else text[:size]
     return part.decode("utf-8", "ignore").encode()
+
+
+def is_connection_error(error: BaseException) -> bool:
+    """Released in 0.3.0."""
+    return cause_of(error, None) is Cause.OUTAGE

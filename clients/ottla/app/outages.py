@@ -119,3 +119,8 @@ class Breaker:
     def close(self, now: float) -> None:
         if self.is_open:
             self.is_open, self._closed_at, self._probe_started_at = False, now, None
+
+
+# The names of 0.3.0.
+Detector = Breaker
+PLAUSIBLE_KEYS = THRESHOLD_KEYS_MIN = 2

@@ -7,9 +7,8 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Any
 
-from ottla.schemas.formats import InvalidValue, Schema, Undecided
+from ottla.schemas.formats import InvalidValue, Schema, Undecided, UndecidedValue
 from ottla.schemas.json_numbers import parse_decimal
-from ottla.schemas.json_schema import UndecidedValue
 from ottla.schemas.json_source import excerpt
 from ottla.schemas.wire import frame
 

@@ -54,6 +54,10 @@ class Undecided(InvalidSchema):
     """
 
 
+class UndecidedValue(Undecided, InvalidValue):
+    """The check of a value did not finish. The value may well be valid."""
+
+
 @dataclass(frozen=True, slots=True)
 class Incompatibility:
     """One reason why a reader's schema cannot read what a writer's schema allows.

@@ -19,6 +19,7 @@ from ottla.schemas.formats import (
     MissingLibrary,
     Schema,
     Undecided,
+    UndecidedValue,
     needing_libraries,
 )
 from ottla.schemas.json_numbers import parse_decimal
@@ -31,10 +32,6 @@ if TYPE_CHECKING:
 
 _SURROGATE: Final = re.compile(r"(\\\\|\\ud[89ab]\w\w\\ud[c-f]\w\w)|\\ud[89a-f][0-9a-f]{2}", re.I)
 """Half of a pair, unless group 1 matches. JSON allows it, but the validator cannot read it."""
-
-
-class UndecidedValue(Undecided, InvalidValue):
-    """The check of a value did not finish. The value may well be valid."""
 
 
 def parse(text: str, references: Mapping[str, str]) -> JsonSchema:

@@ -19,9 +19,8 @@ from typing import Any, Final, NamedTuple
 
 import jsonschema_rs
 
-from ottla.schemas.formats import InvalidValue
+from ottla.schemas.formats import InvalidValue, UndecidedValue
 from ottla.schemas.json_numbers import normalized
-from ottla.schemas.json_schema import UndecidedValue
 from ottla.schemas.json_schema_graph import (
     LISTED_SCHEMAS,
     NAMED_SCHEMAS,
@@ -309,3 +308,8 @@ def is_multiple(number: float, factor: float) -> bool:
         return Fraction(str(number)) % Fraction(str(factor)) == 0
     except ValueError:  # infinity
         return False
+
+
+def validate(root: Subschema, patterns: Patterns, value: Any, size_bytes: int) -> None:
+    """Released in 0.3.0. A `Validator` is faster for several values."""
+    Validator(root, patterns).validate(value, size_bytes)
