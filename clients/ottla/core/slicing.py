@@ -73,7 +73,10 @@ def pause(steps: int = 1) -> None:
 
 
 def paced(items: Iterable[T]) -> Iterable[T]:
-    """The items, with a `pause` before each. Copy a collection first if other tasks change it."""
+    """The items, with a `pause` before each. Copy a collection first if other tasks change it.
+
+    An empty collection pauses once, so only the innermost of nested loops needs `paced`.
+    """
     work = _thread.work
     return items if work is None else _paced(items, work)
 
@@ -316,6 +319,8 @@ def _new_worker() -> greenlet:
 
 def _paced(items: Iterable[T], work: Work[Any]) -> Iterator[T]:
     step = work.step
+    if not items:
+        step(1)
     for item in items:
         step(1)
         yield item
