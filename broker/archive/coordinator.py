@@ -34,6 +34,7 @@ from broker.common.settings.archive import ArchiveSettings
 from broker.generated import archiving_pb2 as pb
 from controller.rules import level_fault, rules_of
 from controller.state import ClusterState, TopicMetadata
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.problems import named
@@ -152,7 +153,7 @@ class Coordinator:
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        retry_ms = RETRY_MS_MIN
+        backoff = Backoff(RETRY_MS_MIN, max_ms=60_000)
         while True:
             self._woken.clear()
             interval_ms = self._settings.lag_ms_max // 2
@@ -160,9 +161,9 @@ class Coordinator:
             if not self.has_role:
                 self._note_outcome(None, None)
             elif await self._try_advance(is_routine=self._is_routine, repacks=not self.lag):
-                retry_ms = RETRY_MS_MIN
+                backoff.reset()
             else:
-                interval_ms, retry_ms = min(interval_ms, retry_ms), min(2 * retry_ms, 60_000)
+                interval_ms = min(interval_ms, backoff.next_ms())
             left_ms = began_ms + interval_ms - self._clock.now_ms()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(max(left_ms, 10) / 1000):

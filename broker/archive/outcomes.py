@@ -5,21 +5,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from typing import Final, Protocol
+from typing import Protocol
 
 from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.restore_plan import Notes
 from broker.control.metadata_cache import MetadataCache
 from controller.rules import rules_of
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from storage.archive.store import ArchiveError, Store
 from storage.generated.archive_pb2 import Manifest
 
 logger = logging.getLogger(__name__)
-
-PAUSE_MS: Final = (50, 15_000)
-"""The first and the longest pause between attempts. A restore waits until the pause is the longest,
-which takes about 30 s."""
 
 
 class Coordinators(Protocol):
@@ -44,13 +41,14 @@ class Outcomes:
         self.coordinators = coordinators
         self._store = store
         self._metadata = metadata
-        self._pause_ms = PAUSE_MS[0]
+        self._backoff = Backoff(first_ms=50, max_ms=15_000)
         self._changed = asyncio.Event()
         metadata.subscribe(lambda _: self._changed.set())
 
     @property
     def delays_restore(self) -> bool:
-        return self._pause_ms < PAUSE_MS[1] and self._lacking_key() is not None
+        """A restore waits until the back-off reaches its limit, which takes about 30 s."""
+        return not self._backoff.is_at_max and self._lacking_key() is not None
 
     async def prepare(self, manifest: Manifest, notes: Notes, *, is_dry_run: bool) -> None:
         """Call it before the restored topics are created."""
@@ -67,14 +65,14 @@ class Outcomes:
         """Runs until cancelled."""
         while True:
             self._changed.clear()
-            self._pause_ms = PAUSE_MS[0]
+            self._backoff.reset()
             while (key := self._lacking_key()) is not None:
                 try:
                     await self.coordinators.add_outcomes(self._store, key)
                 except (ArchiveError, ProtocolError) as error:
                     logger.warning("transactional ids are not restored yet: %s", error)
-                await asyncio.sleep(self._pause_ms / 1000)
-                self._pause_ms = min(2 * self._pause_ms, PAUSE_MS[1])
+                await asyncio.sleep(self._backoff.delay_ms / 1000)
+                self._backoff.next_ms()  # after the sleep, so that a restore waits for it too
             await self._changed.wait()
 
     def _lacking_key(self) -> str | None:

@@ -34,6 +34,7 @@ from broker.archive.refill_copy import RefillCopy, epochs_of, tail_offset
 from broker.archive.refill_transactions import abort_finished
 from broker.archive.selection import wants_backup
 from broker.replication.state.partition_machine import Role
+from ottla.core.backoff import Backoff
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.problems import Problem, ProblemKind, named
 from storage.archive.store import ArchiveError, DamagedObject
@@ -58,8 +59,6 @@ LOST_WAIT_MS: Final = 60_000
 """An operator has this long to put a lost object back. The log then continues with a gap."""
 LOST_WAITS_MAX: Final = 5
 """A refill waits for this many lost objects, and skips further ones at once."""
-RETRY_MS: Final = (20, 2_000)
-"""The first and the longest pause between two attempts."""
 COPIES_MAX: Final = 4
 """At once for users' topics, and as many for internal ones. Each holds an extent twice."""
 
@@ -249,7 +248,7 @@ class Refills:
         self._has_new.set()
 
     async def _refill(self, replica: Replica, refill: _Refill) -> None:
-        pause_ms, pause_ms_max = RETRY_MS
+        backoff = Backoff(first_ms=20, max_ms=2_000)
         while replica.machine.role is not Role.OFFLINE and self._covers(replica.usable_log):
             error: Exception | None = self._view.error
             try:
@@ -267,8 +266,7 @@ class Refills:
                     "%s-%d waits for the archive: %s", replica.topic, replica.index, error
                 )
             refill.error = error
-            await asyncio.sleep(pause_ms / 1000)
-            pause_ms = min(2 * pause_ms, pause_ms_max)
+            await asyncio.sleep(backoff.next_seconds())
         del self._refills[replica]
         if replica.machine.role is not Role.OFFLINE:
             replica.usable_log.note_refilling(False)

@@ -19,6 +19,7 @@ from broker.common.restore_mark import PRODUCER_ID_MARGIN
 from broker.control.client import ControllerClient
 from broker.control.metadata_cache import MetadataCache
 from controller.rules import rules_of
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.problems import Problem, ProblemKind, named
@@ -34,7 +35,6 @@ JOINED_MS_MAX: Final = 10_000
 """Names stay reserved so long after the first manifest, which may precede a restore's topics."""
 WAIT_MS_MAX: Final = 1_000
 """How long a request waits for the look."""
-PAUSE_MS: Final = (200, 5_000)
 CATCH_UP_MS: Final = 10_000
 
 
@@ -91,15 +91,14 @@ class Reservations:
 
     async def run(self) -> None:
         """Returns after the look."""
-        pause_ms, pause_ms_max = PAUSE_MS
+        backoff = Backoff(first_ms=200, max_ms=5_000)
         while self._metadata.state.archive_head is None:
             try:
                 await self._look()
                 break
             except (ArchiveError, ProtocolError) as error:
                 logger.debug("cannot look for other clusters in the archive: %s", error)
-            await asyncio.sleep(pause_ms / 1000)
-            pause_ms = min(2 * pause_ms, pause_ms_max)
+            await asyncio.sleep(backoff.next_seconds())
         self._looked.set()
 
     async def _look(self) -> None:

@@ -19,6 +19,7 @@ from broker.common.restore_mark import RESTORE_MARK_KEY
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from controller.state import Restore, TopicMetadata
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
@@ -117,7 +118,7 @@ class Seeder:
 
     async def _seed(self, topic: TopicMetadata, index: int, progress: ReplicaProgress) -> None:
         key, is_built = (topic.topic_id, index), False
-        pause_ms, pause_ms_max = RESTART_PAUSE_MS
+        backoff = Backoff(*RESTART_PAUSE_MS)
         # A replica for which the restore has not waited can copy its leader instead.
         while (restore := self._metadata.state.restores.get(key[0])) and not restore.is_finished:
             try:
@@ -125,8 +126,7 @@ class Seeder:
                 break
             except (ArchiveError, OSError, ProtocolError) as error:
                 self._note_error(progress, error)
-            await asyncio.sleep(pause_ms / 1000)
-            pause_ms = min(2 * pause_ms, pause_ms_max)
+            await asyncio.sleep(backoff.next_seconds())
         progress.error, progress.downloaded_bytes = None, progress.total_bytes
         del self._tasks[key]
         if not self._tasks:
@@ -198,15 +198,14 @@ class Seeder:
 
     async def _retried(self, request: Callable[[], Awaitable[T]], progress: ReplicaProgress) -> T:
         """Repeat a request while the store is down."""
-        pause_ms, pause_ms_max = STORE_PAUSE_MS
+        backoff = Backoff(*STORE_PAUSE_MS)
         before = progress.error
         while True:
             try:
                 result = await request()
             except StoreError as error:
                 self._note_error(progress, error)
-                await asyncio.sleep(pause_ms / 1000)
-                pause_ms = min(2 * pause_ms, pause_ms_max)
+                await asyncio.sleep(backoff.next_seconds())
             else:
                 progress.error = before
                 return result

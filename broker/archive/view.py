@@ -8,6 +8,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.archive.manifests import read_message
@@ -80,7 +81,7 @@ class ArchiveView:
 
     async def watch(self, check_owner: Callable[[], Awaitable[object]], interval_ms: int) -> None:
         """Check the ownership at the start, and while no manifests arrive. Runs until cancelled."""
-        pause_ms, checked_key = RETRY_MS_MIN, self.key
+        backoff, checked_key = Backoff(RETRY_MS_MIN, RETRY_MS_MAX), self.key
         while True:
             if not self.is_owned or checked_key == self.key:
                 with contextlib.suppress(ArchiveError, ProtocolError):
@@ -89,12 +90,12 @@ class ArchiveView:
                     if key == self._committed_key():  # after a start, the metadata arrives later
                         self.is_owned, self.refusal = True, None
             is_known, checked_key = self.is_owned or self.refusal is not None, self.key
-            await asyncio.sleep((interval_ms if is_known else min(pause_ms, interval_ms)) / 1000)
-            pause_ms = min(2 * pause_ms, RETRY_MS_MAX)
+            retry_ms = min(backoff.next_ms(), interval_ms)
+            await asyncio.sleep((interval_ms if is_known else retry_ms) / 1000)
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        pause_ms = RETRY_MS_MIN
+        backoff = Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
         while True:
             self._changed.clear()
             key = self._committed_key()
@@ -107,8 +108,7 @@ class ArchiveView:
                 if self.error is None:
                     logger.warning("cannot read the archive's manifest: %s", error)
                 self.error = error
-                await asyncio.sleep(pause_ms / 1000)
-                pause_ms = min(2 * pause_ms, RETRY_MS_MAX)
+                await asyncio.sleep(backoff.next_seconds())
             else:
-                pause_ms = RETRY_MS_MIN
+                backoff.reset()
                 await self._changed.wait()

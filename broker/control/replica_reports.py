@@ -14,6 +14,7 @@ from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.staging import Steps, each
 from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 
@@ -85,7 +86,7 @@ class ReplicaReports:
         yield from each(delta.partitions, note, PARTITIONS_PER_RECORD)
 
     async def run(self) -> None:
-        pause_ms = PAUSE_MS_MIN
+        backoff = Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX)
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(LOOK_MS / 1000):
@@ -93,11 +94,10 @@ class ReplicaReports:
             self._changed.clear()
             try:
                 await self._report()
-                pause_ms = PAUSE_MS_MIN
+                backoff.reset()
             except ProtocolError as error:
                 logger.info("the state of replicas was not reported to the controller: %s", error)
-                await asyncio.sleep(pause_ms / 1000)
-                pause_ms = min(2 * pause_ms, PAUSE_MS_MAX)
+                await asyncio.sleep(backoff.next_seconds())
                 self._changed.set()
 
     async def _report(self) -> None:

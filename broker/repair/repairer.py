@@ -15,6 +15,7 @@ from broker.repair.status import RangeState, RangeStatus, RepairCounts
 from broker.replication.state.partition_machine import Role
 from controller.rules import rules_of
 from controller.tasks import start_in
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import read_header
 
@@ -38,7 +39,7 @@ BUSY_MS_MAX: Final = 10_000
 class _Range:
     found_ms: int
     due_ms: int = 0
-    pause_ms: int = PAUSE_MS_MIN
+    backoff: Backoff = field(default_factory=lambda: Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX))
     failure: Failure | None = None
 
 
@@ -182,19 +183,18 @@ class Repairer:
         try:
             failure = await self._attempt(replica, log, damage, before, range(0), None)
         except RangeChanged:
-            one.pause_ms = min(one.pause_ms, 4 * PAUSE_MS_MIN)
+            one.backoff.delay_ms = min(one.backoff.delay_ms, 4 * PAUSE_MS_MIN)
         except Exception as error:  # the broker still serves all other records
             logger.exception("%s: the repair has failed", name)
             failure = Failure(error=f"the repair has failed: {error!r}")
-        one.due_ms = self._clock.now_ms() + one.pause_ms
-        one.pause_ms = min(2 * one.pause_ms, PAUSE_MS_MAX)
+        one.due_ms = self._clock.now_ms() + one.backoff.next_ms()
         if failure is None:
             return
         one.failure = failure
         if before is None or before.state is not failure.state:
             logger.error("%s cannot be repaired now: %s", name, failure)
         # Not at once: the other replicas may first need this log for their own repairs.
-        is_outdated = one.pause_ms == PAUSE_MS_MAX and any(
+        is_outdated = one.backoff.is_at_max and any(
             part.are_ahead_of(log) for part in failure.lacking
         )
         if is_outdated or (rules_of(self._metadata.state) < 28 and failure.lacking):
@@ -225,5 +225,6 @@ class Repairer:
 
 def _make_due(work: _Work) -> None:
     for one in work.ranges.values():
-        one.due_ms, one.pause_ms = min(one.due_ms, 1), PAUSE_MS_MIN  # after the new ranges
+        one.due_ms = min(one.due_ms, 1)  # after the new ranges
+        one.backoff.reset()
     work.changed.set()

@@ -45,6 +45,7 @@ from broker.replication.without_archive import NoRemoteTier
 from controller.rules import rules_of
 from controller.state import PartitionMetadata, TopicMetadata
 from controller.tasks import start_in
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -90,7 +91,7 @@ async def settle(
         change.partition_epoch,
         change.isr,
     )
-    pause_ms = PAUSE_MS_MIN
+    backoff = Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX, jitter=rng)
     while partition.machine.pending_change is change:
         try:
             info = await controller.alter_partition(proposal)
@@ -102,8 +103,7 @@ async def settle(
         else:
             partition.isr_accepted(change, view_of(info))
             return
-        await asyncio.sleep(pause_ms * rng.uniform(0.5, 1.0) / 1000)
-        pause_ms = min(2 * pause_ms, PAUSE_MS_MAX)
+        await asyncio.sleep(backoff.next_seconds())
 
 
 class ReplicaManager:

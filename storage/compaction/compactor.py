@@ -24,6 +24,7 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol, TypeAlias
 
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.slicing import for_each
@@ -150,7 +151,7 @@ class Compactor:
         self.configure(backoff_ms=backoff_ms, dedupe_buffer_bytes=dedupe_buffer_bytes)
         self.counts = WorkCounts()
         self._one_pass = {is_internal: asyncio.Lock() for is_internal in (True, False)}
-        self._paused: dict[Log, tuple[int, int]] = {}  # (end as `now_ms`, length in ms)
+        self._paused: dict[Log, tuple[int, Backoff]] = {}  # the int is the end, as `now_ms`
 
     def configure(self, *, backoff_ms: int, dedupe_buffer_bytes: int) -> None:
         """Change the settings. They apply from the next pass and the next pause on."""
@@ -240,7 +241,7 @@ class Compactor:
         return (
             _may_compact(log)
             and not log.is_rewritten
-            and self._paused.get(log, (now_ms, 0))[0] <= now_ms
+            and (log not in self._paused or self._paused[log][0] <= now_ms)
             and log.log_end_offset >= log.deletions.removed.end_offset  # else an unfinished copy
         )
 
@@ -400,8 +401,8 @@ class Compactor:
 
     def _pause(self, log: Log) -> None:
         self.counts.compaction_failures += 1
-        pause_ms = min(max(2 * self._paused.get(log, (0, 0))[1], _RETRY_MS_MIN), _RETRY_MS_MAX)
-        self._paused[log] = (self._clock.now_ms() + pause_ms, pause_ms)
+        _, backoff = self._paused.get(log) or (0, Backoff(_RETRY_MS_MIN, _RETRY_MS_MAX))
+        self._paused[log] = (self._clock.now_ms() + backoff.next_ms(), backoff)
 
 
 async def _next_outcome(

@@ -14,6 +14,7 @@ from broker.coordinators.runtime.deadlines import earlier
 from broker.coordinators.runtime.machine import Coordinator, Moment, Ticket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition, translate
 from broker.replication.interfaces import TransactionMarker
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import FREE_STEPS, Work, paced, pause
@@ -22,8 +23,6 @@ from ottla.record.build import RECORD_OVERHEAD_MAX, BatchBuilder
 logger = logging.getLogger(__name__)
 
 ACKS_ALL: Final = -1
-RETRY_MS_MIN: Final = 50
-RETRY_MS_MAX: Final = 5_000
 RESPONSES_PER_TURN: Final = 32
 """How many responses of one decision are released in a turn of the loop. Each is then encoded and
 sent, and a classic group's round ends with one for each member."""
@@ -83,6 +82,7 @@ class Shard(Generic[MachineT]):
     """
 
     __slots__ = (
+        "_backoff",
         "_clock",
         "_commits",
         "_counts",
@@ -126,6 +126,7 @@ class Shard(Generic[MachineT]):
         """When to load the state, while `machine` is None."""
         self.failure_count = 0
         """Failed loads and appends since the last append that succeeded."""
+        self._backoff = Backoff(first_ms=50, max_ms=5_000)
         self.ending_producers: list[int] = []
         """The producer id of each marker that waits for its step."""
         self.tail = 0
@@ -267,6 +268,7 @@ class Shard(Generic[MachineT]):
             machine.replay(record, producer_id)
         self.tail = end
         self.failure_count = 0
+        self._backoff.reset()
         return None
 
     def _batches(self, machine: MachineT, turn: Turn[Any]) -> Iterator[BatchBuilder]:
@@ -421,7 +423,7 @@ class Shard(Generic[MachineT]):
 
     def note_failure(self) -> int:
         """Plan the next load and return the pause before it, in ms. It grows with each failure."""
-        wait_ms = min(RETRY_MS_MIN << min(self.failure_count, 16), RETRY_MS_MAX)
+        wait_ms = self._backoff.next_ms()
         self.failure_count += 1
         self.retry_at_ms = self._clock.now_ms() + wait_ms
         return wait_ms

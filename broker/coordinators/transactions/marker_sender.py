@@ -13,12 +13,11 @@ from broker.coordinators.transactions.requests import Prepared
 from broker.coordinators.transactions.states import TransactionState
 from broker.replication.interfaces import TransactionMarker
 from controller.state import ClusterState, MissedMarker
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)
 
-RETRY_MS_MIN: Final = 20
-RETRY_MS_MAX: Final = 1_000
 WRITES_PER_CALL: Final = 500
 PARTITIONS_PER_WRITE: Final = 2_000
 PARTITIONS_PER_CALL: Final = 8_000
@@ -158,7 +157,7 @@ class MarkerSender:
             is_bumped=stored.client_version >= VERSION_BUMPING,
         )
         left = set(stored.partitions)
-        wait_ms = RETRY_MS_MIN
+        backoff = Backoff(first_ms=20, max_ms=1_000)
         while True:
             by_leader = self._by_leader(left)
             if by_leader:
@@ -171,14 +170,13 @@ class MarkerSender:
             if not is_current():
                 return False
             on_retry()
-            await asyncio.sleep(wait_ms / 1000)
-            if wait_ms == RETRY_MS_MAX:
+            if backoff.is_at_max:
                 logger.info(
                     "transactional id %s: %d partitions still lack their marker",
                     prepared.transactional_id,
                     len(left),
                 )
-            wait_ms = min(2 * wait_ms, RETRY_MS_MAX)
+            await asyncio.sleep(backoff.next_seconds())
             if not is_current():
                 return False
 

@@ -8,6 +8,7 @@ from broker.replication.replica import Replica
 from broker.replication.state.disk_delay import NO_DELAY
 from broker.replication.stream.frames import Subscribe
 from broker.replication.stream.truncation import Diverging, decide_truncation, last_record_epoch
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)
@@ -35,23 +36,23 @@ class FollowedPartition:
 
     __slots__ = (
         "acknowledged",
+        "backoff",
         "leader_state",
         "partition",
         "reported_disk",
         "request",
         "retry_at_ms",
-        "retry_ms",
         "rounds",
         "subscription",
         "unacknowledged",
     )
 
-    def __init__(self, partition: Replica, retry_ms: int) -> None:
+    def __init__(self, partition: Replica, backoff: Backoff) -> None:
         self.partition = partition
         self.request: int | None = None
         self.subscription: int | None = None
         self.retry_at_ms: int | None = None
-        self.retry_ms = retry_ms
+        self.backoff = backoff
         self.rounds = 0
         """Truncations since the last subscription."""
         self.unacknowledged = False

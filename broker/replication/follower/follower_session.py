@@ -16,6 +16,7 @@ from broker.replication.stream import frames
 from broker.replication.stream.frames import Buffer
 from broker.replication.stream.truncation import Diverging
 from broker.replication.throttle import NOT_THROTTLED, Throttle
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -111,7 +112,7 @@ class FollowerSession:
         """Subscribe to a partition, replacing any earlier subscription."""
         key = (partition.topic_id, partition.index)
         self.unfollow(key)
-        followed = FollowedPartition(partition, self._settings.retry_ms)
+        followed = FollowedPartition(partition, Backoff(2 * self._settings.retry_ms, RETRY_MS_MAX))
         self._followed[key] = followed
         self._ask(followed)
 
@@ -224,7 +225,7 @@ class FollowerSession:
         except ProtocolError as error:
             self._failed(followed, error)
             return
-        followed.retry_ms = self._settings.retry_ms
+        followed.backoff.reset()
         followed.rounds = 0
         followed.acknowledged = None
         self._streaming[number] = followed
@@ -274,8 +275,7 @@ class FollowerSession:
         if kind == frames.REFUSED:
             (code,) = frames.unpack(frames.CODE_BODY, body)
             logger.debug("broker %d refuses %r: %d", self.leader_id, followed.partition, code)
-            followed.retry_ms = min(2 * followed.retry_ms, RETRY_MS_MAX)
-            self._pause(followed, followed.retry_ms, tell=False)
+            self._pause(followed, followed.backoff.next_ms(), tell=False)
             return
         if _is_writing(followed.partition):  # a truncation would wait for the disk
             self._unwritten[followed] = None

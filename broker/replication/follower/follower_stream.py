@@ -6,6 +6,7 @@ Each connection has a new FollowerSession, which subscribes to all followed part
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import random
 from collections.abc import Callable, Iterator
@@ -27,6 +28,7 @@ from broker.replication.settings import ReplicationSettings
 from broker.replication.stream.sender import Sender, next_tick
 from broker.replication.stream.transport import PROTOCOL_VERSION, Dial, ReplicaStream
 from broker.replication.throttle import Throttle
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
 
@@ -127,7 +129,7 @@ class FollowerStream:
     async def run(self) -> None:
         """Stay connected while there are partitions to follow, until cancelled."""
         settings = self._settings
-        pause_ms = settings.reconnect_ms_min
+        backoff = Backoff(settings.reconnect_ms_min, settings.reconnect_ms_max, jitter=self._rng)
         complained = ""
         while True:
             await self._wanted.wait()
@@ -146,14 +148,11 @@ class FollowerStream:
             if not self._partitions and self._clock.now_ms() - self._used_ms > settings.idle_ms_max:
                 self._wanted.clear()
             if self._clock.now_ms() - connected_ms > settings.reconnect_ms_max:
-                pause_ms = settings.reconnect_ms_min
-            try:
-                # Jitter keeps the followers of a dead leader from dialling in step.
-                async with asyncio.timeout(pause_ms * self._rng.uniform(0.5, 1.0) / 1000):
+                backoff.reset()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(backoff.next_seconds()):
                     await self._redial.wait()
-                pause_ms = settings.reconnect_ms_min
-            except TimeoutError:
-                pause_ms = min(2 * pause_ms, settings.reconnect_ms_max)
+                backoff.reset()
 
     async def _connect_and_follow(self) -> None:
         address = self._address()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from broker.shares.state import wire
 from broker.shares.state.interfaces import state_partition
 from broker.shares.state.operations import OPERATIONS_MAX, Operation, Outcome, Submitter, settle
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
@@ -21,8 +22,6 @@ logger = logging.getLogger(__name__)
 
 RETRY_MS_MAX: Final = 15_000
 """How long an operation is retried: longer than a failover, shorter than a client's timeout."""
-PAUSE_MS_MIN: Final = 5
-PAUSE_MS_MAX: Final = 200
 NETWORK_MS_MAX: Final = 1_000
 """How much longer than the coordinator's own timeout a call may take."""
 QUEUED_MAX: Final = 20_000
@@ -95,18 +94,17 @@ class ShareStateClient(Submitter):
             settle(queued.future, _unavailable(f"{QUEUED_MAX} operations wait for it"))
 
     async def _drain(self, index: int | None, queue: deque[_Queued]) -> None:
-        pause_ms = PAUSE_MS_MIN
+        backoff = Backoff(first_ms=5, max_ms=200)
         try:
             while queue:
                 error = await (self._create(queue) if index is None else self._send(index, queue))
                 self._expire(queue, error)
                 if error is None:
-                    pause_ms = PAUSE_MS_MIN
+                    backoff.reset()
                     if queue:
                         await asyncio.sleep(0)  # a local, single replica responds without a wait
                 else:
-                    await asyncio.sleep(pause_ms / 1000)
-                    pause_ms = min(2 * pause_ms, PAUSE_MS_MAX)
+                    await asyncio.sleep(backoff.next_seconds())
         except Exception:
             logger.exception("a request to the share coordinator failed")
             for queued in queue:

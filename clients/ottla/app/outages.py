@@ -17,8 +17,9 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Final
 
-PROBE_SECONDS_MAX: Final = 10.0
-_PROBE_SECONDS_MIN: Final = 0.1
+from ottla.core.backoff import Backoff
+
+PROBE_SECONDS_MAX: Final = 10
 _QUICK_PROBES_MIN: Final = 10
 _QUICK_PROBES_MAX: Final = 1_000
 _HANGING_PROBE_SECONDS: Final = 60.0
@@ -47,7 +48,7 @@ class Breaker:
         self.quick_probes = 0
         """This many new records probe without a delay, to pass a run of poison records."""
         self._probe_started_at: float | None = None
-        self._probe_seconds = 0.0
+        self._backoff = Backoff(first_ms=100, max_ms=1000 * PROBE_SECONDS_MAX)
         self._stuck_at = math.inf
         self._succeeded_at = -math.inf
         """The latest start of a call that succeeded."""
@@ -99,8 +100,7 @@ class Breaker:
         elif started_at == self._probe_started_at and not (
             is_new and self.probes < self.quick_probes
         ):
-            self.probe_at = now + self._probe_seconds
-            self._probe_seconds = min(2 * self._probe_seconds, PROBE_SECONDS_MAX)
+            self.probe_at = now + self._backoff.next_seconds()
         return not (self.is_open or is_late)
 
     def give_up_one(self, now: float) -> bool:
@@ -114,7 +114,8 @@ class Breaker:
         wanted = 4 * self.probes if now < self._closed_at + PROBE_SECONDS_MAX else 0
         self.quick_probes = min(max(wanted, _QUICK_PROBES_MIN), _QUICK_PROBES_MAX)
         self.is_open, self.opened_at, self.probe_at = True, now, now
-        self.probes, self._probe_seconds = 0, _PROBE_SECONDS_MIN
+        self.probes = 0
+        self._backoff.reset()
 
     def close(self, now: float) -> None:
         if self.is_open:

@@ -20,6 +20,7 @@ from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.status_view import spinner
 from ottla.cli.up import DEFAULT_BROKERS, parse_setting, started_cluster
 from ottla.client import target
+from ottla.core.backoff import Backoff
 from ottla.core.backup import RestorePlan, RestoreRequest
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.problems import named
@@ -325,7 +326,7 @@ def _wait(admin: Admin, plan: RestorePlan) -> None:
     names = {topic.name for topic in plan.topics}
     line = ProgressLine()
     errors: set[str] = set()
-    pause_seconds = 0.05
+    backoff = Backoff(first_ms=50, max_ms=int(1000 * POLL_SECONDS_MAX))
     try:
         while True:
             topics = [topic for topic in admin.restore_progress() if topic.name in names]
@@ -344,8 +345,7 @@ def _wait(admin: Admin, plan: RestorePlan) -> None:
                 )
             if not waiting:
                 return
-            time.sleep(pause_seconds)
-            pause_seconds = min(2 * pause_seconds, POLL_SECONDS_MAX)
+            time.sleep(backoff.next_seconds())
     except (KeyboardInterrupt, OttlaError):
         line.end()
         note("The cluster continues by itself; 'ottla backup status' shows the progress.")

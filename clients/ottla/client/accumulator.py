@@ -19,6 +19,8 @@ from typing import TypeAlias
 
 from ottla.client.leaders import TopicPartition, partition_subject
 from ottla.client.model import TopicDescription
+from ottla.client.options import BACKOFF_MS_MAX, BACKOFF_MS_MIN
+from ottla.core.backoff import Backoff
 from ottla.core.errors import OttlaError
 from ottla.core.hashing import partition_for_key
 from ottla.protocol.messages.produce_request import (
@@ -53,12 +55,12 @@ class Batch:
     """Records of one partition that are sent and confirmed together."""
 
     __slots__ = (
+        "backoff",
         "base_sequence",
         "builder",
         "closed",
         "created_ms",
         "data",
-        "delay_ms",
         "error",
         "first_try_ms",
         "in_flight",
@@ -83,7 +85,7 @@ class Batch:
         self.producer_epoch = -1
         self.base_sequence = NO_SEQUENCE
         self.retry_at_ms = created_ms
-        self.delay_ms = 0
+        self.backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         self.first_try_ms: int | None = None
         self.error: OttlaError | None = None
         """Why the last try failed."""

@@ -21,6 +21,7 @@ from ottla.client.errors import (
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.client.network import CLOSED, SocketNetwork
 from ottla.client.options import BACKOFF_MS_MAX, BACKOFF_MS_MIN, ClientOptions
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ConfigError, DecodeError, ErrorCode, OttlaError, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Message
@@ -273,7 +274,7 @@ class Cluster(ClientContext):
         if timeout_ms is None:
             timeout_ms = self.options.timeout_ms
         deadline_ms = self.now_ms() + timeout_ms
-        delay_ms = BACKOFF_MS_MIN
+        backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         while True:
             try:
                 return attempt()
@@ -281,13 +282,12 @@ class Cluster(ClientContext):
                 if not self.may_retry(error):
                     raise
                 reason = sentence(error)
-                if self.now_ms() + delay_ms >= deadline_ms:
+                if self.now_ms() + backoff.delay_ms >= deadline_ms:
                     raise DeadlineError(
                         f"{what} did not succeed within {timeout_ms / 1000:g} s: {reason}"
                     ) from error
             self.options.on_retry(f"{what}: {reason}; trying again")
-            self.pause(delay_ms)
-            delay_ms = min(delay_ms * 2, BACKOFF_MS_MAX)
+            self.pause(backoff.next_ms())
 
     def may_retry(self, error: OttlaError) -> bool:
         """Whether a retry may help."""

@@ -20,6 +20,7 @@ from ottla.client.leaders import TopicPartition, partition_subject
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.client.offsets import list_offsets
 from ottla.client.options import BACKOFF_MS_MAX, BACKOFF_MS_MIN
+from ottla.core.backoff import Backoff
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
@@ -158,7 +159,7 @@ class Fetcher:
         self._partitions: dict[TopicPartition, _Partition] = {}
         self._in_flight: dict[int, _InFlight] = {}
         self._retry_at_ms = 0
-        self._delay_ms = 0
+        self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         self._looked_ms = 0
         self._error: OttlaError | None = None
         """Of one partition. It waits so that no records of others are dropped."""
@@ -372,7 +373,7 @@ class Fetcher:
                         self._error, partition.failing_since_ms = late, None
                     continue
                 partition.failing_since_ms = None
-                self._delay_ms = 0
+                self._backoff.reset()
                 if isinstance(data.records, RecordsSource) or not data.records:
                     continue
                 # Without read_committed the response lists no aborted transactions, and every
@@ -419,8 +420,7 @@ class Fetcher:
             self._cluster.options.on_retry(
                 f"reading {partition.subject}: {sentence(error)}; trying again"
             )
-        self._delay_ms = min(max(BACKOFF_MS_MIN, self._delay_ms * 2), BACKOFF_MS_MAX)
-        self._retry_at_ms = now_ms + self._delay_ms
+        self._retry_at_ms = now_ms + self._backoff.next_ms()
 
     def _decode(
         self, partition: _Partition, data: memoryview, aborted: AbortedTransactions

@@ -36,13 +36,7 @@ from ottla.client.errors import (
     sentence,
 )
 from ottla.client.leaders import TopicPartition, partition_subject
-from ottla.client.options import (
-    BACKOFF_MS_MAX,
-    BACKOFF_MS_MIN,
-    DEFAULT_BOOTSTRAP,
-    ClientOptions,
-    ignore,
-)
+from ottla.client.options import DEFAULT_BOOTSTRAP, ClientOptions, ignore
 from ottla.client.security import Security
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -386,8 +380,7 @@ class Producer(ClientContext):
         """Retry a batch a little later."""
         self._cluster.stale = True
         batch.error = error
-        batch.delay_ms = min(max(BACKOFF_MS_MIN, batch.delay_ms * 2), BACKOFF_MS_MAX)
-        batch.retry_at_ms = self._cluster.now_ms() + batch.delay_ms
+        batch.retry_at_ms = self._cluster.now_ms() + batch.backoff.next_ms()
         self._options.on_retry(f"sending to {batch.subject}: {sentence(error)}; trying again")
 
     def _expire(self) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.security.sasl.exchange import CannotCheck
 from broker.api.security.sasl.settings import OAuthSettings, is_file
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, SystemClock
 
 if TYPE_CHECKING:
@@ -42,8 +43,7 @@ class TokenKeys:
         self._refresh_ms = settings.refresh_ms
         if is_file(self._source):
             self._refresh_ms = min(self._refresh_ms, FILE_REFRESH_MS)
-        self._pause_ms_min = settings.retry_ms_min
-        self._pause_ms_max = settings.retry_ms_max
+        self._backoff = Backoff(settings.retry_ms_min, settings.retry_ms_max)
         self._clock = clock or SystemClock()
         self._read = read or partial(_read_keys, authority=settings.keys_authority)
         self._issuer = settings.issuer
@@ -78,15 +78,12 @@ class TokenKeys:
 
     async def run(self) -> None:
         """Refresh the keys until cancelled."""
-        failures = 0
         while True:
             async with self._reading:
                 is_read = await self._refresh()
-            failures = 0 if is_read else failures + 1
-            pause_ms = self._refresh_ms
-            if failures:
-                pause_ms = min(self._pause_ms_min << min(failures - 1, 30), self._pause_ms_max)
-            await asyncio.sleep(pause_ms / 1000)
+            if is_read:
+                self._backoff.reset()
+            await asyncio.sleep((self._refresh_ms if is_read else self._backoff.next_ms()) / 1000)
 
     async def _refresh(self) -> bool:
         """Read the set. Return whether it could be read."""

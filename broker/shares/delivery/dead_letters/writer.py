@@ -15,6 +15,7 @@ from broker.shares.delivery.dead_letters.destination import (
     receive,
 )
 from broker.shares.delivery.dead_letters.letters import Letter, build_letters
+from ottla.core.backoff import Backoff
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.lookups import when_cached
@@ -36,8 +37,6 @@ LETTERS_MAX: Final = 200
 BATCHES_MAX: Final = 16
 """In flight from one broker."""
 READ_BYTES_MAX: Final = 512 * 1024
-PAUSE_MS_MIN: Final = 20
-PAUSE_MS_MAX: Final = 1_000
 WARNING_INTERVAL_MS: Final = 60_000
 """A group leaves one line in the log in this time."""
 WARNED_GROUPS_MAX: Final = 100
@@ -142,7 +141,7 @@ class DeadLetterWriter:
                 waiting.finished.cancel()
 
     async def _drain(self, key: ShareKey, queue: deque[_Range]) -> None:
-        pause_ms = PAUSE_MS_MIN
+        backoff = Backoff(first_ms=20, max_ms=1_000)
         count_max = LETTERS_MAX
         try:
             while letters := _first_letters(queue, count_max):
@@ -151,16 +150,15 @@ class DeadLetterWriter:
                         count = await self._deliver(key, letters)
                 except Exception as error:  # also after a bug, the records must keep waiting
                     self.retries += 1
-                    if pause_ms == PAUSE_MS_MAX:
+                    if backoff.is_at_max:
                         self._warn(key, f"dead letters have to wait: {str(error) or repr(error)}")
                 else:
                     _advance(queue, count)
                     count_max = min(2 * count_max, LETTERS_MAX) if count else len(letters) // 2
-                    pause_ms = PAUSE_MS_MIN
+                    backoff.reset()
                     await asyncio.sleep(0)
                     continue
-                await asyncio.sleep(pause_ms / 1000)
-                pause_ms = min(2 * pause_ms, PAUSE_MS_MAX)
+                await asyncio.sleep(backoff.next_seconds())
         finally:
             del self._queues[key], self._tasks[key]
 

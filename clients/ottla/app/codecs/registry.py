@@ -20,6 +20,7 @@ from functools import partialmethod
 from typing import Any, Final
 
 from ottla.app.errors import reason
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ConfigError, OttlaError
 
 logger = logging.getLogger("ottla.app")
@@ -34,8 +35,8 @@ _CLUSTER_SECONDS: Final = 15
 """The first request makes a broker load its registry, which is slow on a busy machine."""
 _WAIT_SECONDS: Final = 0.5
 _PATIENCE_SECONDS: Final = 3.0
-_RETRY_SECONDS: Final = 0.5
-_REFUSAL_SECONDS: Final = 5.0
+_RETRY_MS: Final = 500
+_REFUSAL_MS: Final = 5_000
 """How long a refusal is remembered, and the longest pause after a denial."""
 _WARNING_SECONDS: Final = 30.0
 _REQUESTS_MAX: Final = 8
@@ -101,7 +102,7 @@ class _Response:
     expiry: float = math.inf
     denial: str | None = None
     """The app lacks a login or a right. Its records wait, since an operator can change that."""
-    pause_seconds: float = 0.0
+    backoff: Backoff | None = None
     """Between a denial and the next request."""
 
 
@@ -217,16 +218,15 @@ class SchemaRegistry:
         response = self._response(send)
         if response is None or response.refusal is not None:
             # A refusal counts only when repeated: a replica of the registry may lack a new schema.
-            time.sleep(_RETRY_SECONDS)
+            time.sleep(_RETRY_MS / 1000)
             response = response and self._response(send)
         with self._lock:
             if response is not None:
                 if response.denial is not None:
-                    before = self._responses.get(key, response).pause_seconds
-                    pause = min(2 * before or _RETRY_SECONDS, _REFUSAL_SECONDS)
-                    response = replace(
-                        response, expiry=time.monotonic() + pause, pause_seconds=pause
-                    )
+                    backoff = self._responses.get(key, response).backoff
+                    backoff = backoff or Backoff(_RETRY_MS, _REFUSAL_MS)
+                    expiry = time.monotonic() + backoff.next_seconds()
+                    response = replace(response, expiry=expiry, backoff=backoff)
                 else:
                     self._silent_since = math.inf
                 if len(self._responses) >= _RESPONSES_MAX:
@@ -255,7 +255,7 @@ class SchemaRegistry:
                     self._next_warning = time.monotonic() + _WARNING_SECONDS
                     logger.warning("%s; the records that need it wait", denial or self._state())
                 return None if denial is None else _Response(denial=denial)
-            response = _Response(None, reason(error), time.monotonic() + _REFUSAL_SECONDS)
+            response = _Response(None, reason(error), time.monotonic() + _REFUSAL_MS / 1000)
         self._fault = None
         return response
 

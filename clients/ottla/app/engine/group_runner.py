@@ -17,6 +17,7 @@ from ottla.app.engine.session import STUCK_SECONDS, Session
 from ottla.app.interfaces import Services
 from ottla.app.listener import Listener
 from ottla.app.stalls import NeedsRestart
+from ottla.core.backoff import Backoff
 from ottla.core.errors import OttlaError
 
 logger = logging.getLogger("ottla.app")
@@ -25,8 +26,7 @@ _JOIN_SECONDS: Final = 1.0
 """How long a start waits for a refusal. A rebalance can take much longer, and is no failure."""
 _PREPARE_SECONDS: Final = 10.0
 """How long a start waits to learn where the topics end, so that `latest` skips no later record."""
-_BACKOFF_SECONDS_MIN: Final = 0.1
-_BACKOFF_SECONDS_MAX: Final = 10.0
+_BACKOFF_MS_MAX: Final = 10_000
 _RECURRING_SECONDS: Final = 30.0
 """A damaged batch, or a second instance with the same id, can end each new session too."""
 _SAME_INSTANCE: Final = (
@@ -114,17 +114,16 @@ class GroupRunner:
             await session.close()
 
     async def _supervise(self, session: Session) -> None:
-        backoff = _BACKOFF_SECONDS_MIN
+        backoff = Backoff(first_ms=100, max_ms=_BACKOFF_MS_MAX)
         try:
             while True:
                 opened_at = time.monotonic()
                 self._report(await asyncio.shield(session.failure))
-                if time.monotonic() - opened_at > _BACKOFF_SECONDS_MAX:
-                    backoff = _BACKOFF_SECONDS_MIN
+                if time.monotonic() - opened_at > _BACKOFF_MS_MAX / 1000:
+                    backoff.reset()
                 await session.finish(STUCK_SECONDS)
                 await self._close()
-                await asyncio.sleep(backoff)
-                backoff = min(2 * backoff, _BACKOFF_SECONDS_MAX)
+                await asyncio.sleep(backoff.next_seconds())
                 session = await self._open()
         finally:
             if self._task is not None:  # the loop ends without `stop`

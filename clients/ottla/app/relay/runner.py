@@ -21,13 +21,13 @@ from ottla.app.relay.lease import Candidate
 from ottla.app.relay.publisher import Publisher, Refused
 from ottla.app.relay.selection import Selection
 from ottla.app.relay.tables import EVENTS, Event, Execute, Tables
+from ottla.core.backoff import Backoff
 
 logger = logging.getLogger("ottla.app")
 
 LEASE_SECONDS: Final = 10.0
 """How long a lease must remain without a renewal before another relay takes it."""
 _POLL_SECONDS: Final = 0.1
-_BACKOFF_SECONDS_MAX: Final = 2.0
 _FAILING_SECONDS: Final = 3.0
 _SILENT_SECONDS: Final = 15.0
 """The relay has a problem if its steps have failed, or one step has lasted, for so long."""
@@ -102,7 +102,7 @@ class Relay:
         return self._selection.problem() or self._backlog.problem
 
     def _run(self) -> None:
-        backoff_seconds = _POLL_SECONDS
+        backoff = Backoff(first_ms=100, max_ms=2_000)
         while not self._abandoned.is_set():
             is_last = self._stopping.is_set()
             try:
@@ -110,13 +110,12 @@ class Relay:
             except Exception as error:
                 self._recover(error)
                 has_more = False
-                self._stopping.wait(backoff_seconds)
-                backoff_seconds = min(2 * backoff_seconds, _BACKOFF_SECONDS_MAX)
+                self._stopping.wait(backoff.next_seconds())
             else:
                 if self._error is not None:
                     logger.info("the relay of the outbox works again")
                 self._error, self._worked_at = None, time.monotonic()
-                backoff_seconds = _POLL_SECONDS
+                backoff.reset()
             if not has_more:
                 if is_last:
                     break

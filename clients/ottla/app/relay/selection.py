@@ -21,12 +21,12 @@ from typing import Final
 from ottla.app.errors import describe_key
 from ottla.app.relay.publisher import EVENTS_MAX, Refused
 from ottla.app.relay.tables import EVENTS, Event, Scope, Tables
+from ottla.core.backoff import Backoff
 
 logger = logging.getLogger("ottla.app")
 
 _ISOLATION_SECONDS: Final = 60.0
-_DELAY_SECONDS_MIN: Final = 0.5
-_DELAY_SECONDS_MAX: Final = 30.0
+_DELAY_SECONDS_MAX: Final = 30
 _PAUSE_FACTOR: Final = 3
 """After a failed retry, all retries pause this many times as long as it lasted."""
 _REFUSALS_MAX: Final = 100
@@ -44,7 +44,7 @@ class _Refusal:
     event: Event
     is_of_topic: bool
     text: str
-    delay_seconds: float
+    backoff: Backoff
     retry_at: float
 
 
@@ -111,14 +111,14 @@ class Selection:
             f"the later events of its {'topic' if error.is_of_topic else 'key'} wait: {error}; "
             "remove the cause, or delete the row"
         )
-        seconds = _DELAY_SECONDS_MIN
+        backoff = Backoff(first_ms=500, max_ms=1000 * _DELAY_SECONDS_MAX)
         if (earlier := isolation.refusals.get(event.id)) is None:
             logger.error("%s", text)
         else:
-            seconds = min(2 * earlier.delay_seconds, _DELAY_SECONDS_MAX)
+            backoff = earlier.backoff
             self._retry_at = now + min(_PAUSE_FACTOR * (now - self._chosen_at), _DELAY_SECONDS_MAX)
         bare = Event(event.id, event.event_id, event.topic, event.key, None, [])
-        refusal = _Refusal(bare, error.is_of_topic, text, seconds, now + seconds)
+        refusal = _Refusal(bare, error.is_of_topic, text, backoff, now + backoff.next_seconds())
         isolation.refusals[event.id] = refusal
 
     def _end_turn(self, topic: str, now: float) -> _Isolation:

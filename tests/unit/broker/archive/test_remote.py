@@ -15,6 +15,7 @@ from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.without_archive import NoRemoteTier
 from broker.shares.state.interfaces import DeadLetterCause, ShareKey
 from controller.state import GROUP, ConfigsChanged, Restore
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
 from ottla.core.problems import ProblemKind
@@ -202,7 +203,7 @@ async def test_a_follower_needs_no_manifest_to_copy_its_leader() -> None:
     broker.restart()
     broker.view.error = StoreError("down")
     follower = broker.partition(leader_id=2, replicas=(1, 2))
-    followed = FollowedPartition(follower, 0)
+    followed = FollowedPartition(follower, Backoff(0, 0))
     followed.reset(20)
     assert followed.append(20, replicated(batch(), batch(), base_offset=20), 22, 20)
     assert await broker.read_all(20, 22) == [20, 21]
@@ -247,7 +248,7 @@ async def test_gaps_of_earlier_compaction_are_skipped() -> None:
     log, offsets = partition.usable_log, [0, 5, 6, 20, 21, 40, 41]
     for offset in offsets:
         log.append_as_follower(replicated(batch(timestamp_ms=offset), base_offset=offset))
-    FollowedPartition(partition, 0).apply_leader_state(42, 0)
+    FollowedPartition(partition, Backoff(0, 0)).apply_leader_state(42, 0)
     await broker.upload(partition)
     log.advance_log_start(30)
     for offset in range(42):
@@ -325,7 +326,7 @@ async def test_a_transaction_without_a_marker_in_the_archive_is_not_served_as_co
     broker.restart()
     broker.read_manifest()
     partition = broker.partition(leader_id=2, replicas=(1,))
-    FollowedPartition(partition, 0).reset(1)
+    FollowedPartition(partition, Backoff(0, 0)).reset(1)
     lead(partition, 1, 1)
     end(partition, 7, commit=False)
     if is_restored:
@@ -342,7 +343,7 @@ async def test_a_restored_topic_has_no_start_until_the_manifest_has_it() -> None
     broker = TieredBroker()
     broker.state.restores[TOPIC_ID] = Restore(TOPIC_ID, "manifest", TOPIC_ID, False)
     partition = broker.partition(leader_id=2, replicas=(1,))
-    FollowedPartition(partition, 0).reset(50)
+    FollowedPartition(partition, Backoff(0, 0)).reset(50)
     lead(partition, 1, 1)
     assert (await broker.list_offset(EARLIEST)).error_code == RETRY
     assert (await broker.fetch(10, max_wait_ms=0)).error_code == RETRY

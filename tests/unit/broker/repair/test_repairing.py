@@ -81,6 +81,7 @@ async def test_a_wrong_copy_is_refused_and_another_source_is_used(tmp_path, byte
 @in_loop
 async def test_a_broker_that_returns_is_asked_at_once(tmp_path, monkeypatch):
     monkeypatch.setattr(repairer, "PAUSE_MS_MIN", NEVER_MS)
+    monkeypatch.setattr(repairer, "PAUSE_MS_MAX", NEVER_MS)
     async with brokers_of(tmp_path) as brokers:
         brokers.absent.add(3)
         brokers.flip(1, 4)

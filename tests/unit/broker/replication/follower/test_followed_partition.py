@@ -5,12 +5,13 @@ import pytest
 from broker.replication.follower.followed_partition import Diverged, FollowedPartition
 from broker.replication.partition import Partition
 from broker.replication.stream.truncation import Diverging
+from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from tests.unit.broker.replication.replication_support import Host, batch_of, fill, lead, make_logs
 
 
 def follow(partition: Partition) -> FollowedPartition:
-    return FollowedPartition(partition, retry_ms=100)
+    return FollowedPartition(partition, Backoff(0, 0))
 
 
 def test_describes_the_log_by_its_last_record() -> None:

@@ -85,7 +85,7 @@ def record(name, **fields):
 
 @pytest.fixture
 def server(monkeypatch):
-    monkeypatch.setattr("ottla.app.codecs.registry._RETRY_SECONDS", 0.001)
+    monkeypatch.setattr("ottla.app.codecs.registry._RETRY_MS", 1)
     with local_registry() as server:
         monkeypatch.setenv("OTTLA_SCHEMA_REGISTRY", server.url)
         yield server
