@@ -40,11 +40,12 @@ from controller.quorum.metadata_log import (
 from controller.rules import LEVEL_FIRST, LEVEL_MAX
 from controller.sessions import BrokerSession, Sessions
 from controller.settings import ControllerSettings
-from controller.staging import OBJECTS_PER_STEP, Steps, run_steps
+from controller.staging import OBJECTS_PER_STEP
 from controller.state import BrokerRegistration
 from controller.tasks import single_error, start_in
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.slicing import Steps, run_steps
 
 logger = logging.getLogger(__name__)
 

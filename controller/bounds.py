@@ -54,7 +54,7 @@ def check_restored_topics(command: pb.RestoreTopics) -> None:
 
 def check_quotas(command: pb.AlterQuotas) -> None:
     check_count(command.entities, "entities")
-    for entity in paced(command.entities):
+    for entity in command.entities:
         check_count(entity.changes, "quotas")
 
 
@@ -62,7 +62,7 @@ def check_values(configs: Mapping[str, str]) -> None:
     """Raises INVALID_CONFIG for a value that is too long, POLICY_VIOLATION for too many
     settings."""
     check_count(configs, "settings")
-    for name, value in paced(configs.items()):
+    for name, value in configs.items():
         fault = length_fault(name, value)
         if fault is not None:
             raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
@@ -77,7 +77,7 @@ def check_configs(command: pb.AlterConfigs) -> None:
             f"{NAME_BYTES_MAX} are allowed",
         )
     check_count(command.changes, "settings")
-    check_values({change.key: change.value for change in paced(command.changes)})
+    check_values({change.key: change.value for change in command.changes})
 
 
 def check_count(items: Sized, kind: str) -> None:

@@ -21,7 +21,7 @@ from controller.mirror_state import (
     MirrorSecurity,
     MirrorState,
 )
-from controller.staging import RECORDS_PER_STEP, Steps, by_step, each, finish
+from controller.staging import RECORDS_PER_STEP, by_step
 from controller.state import (
     Account,
     AclAdded,
@@ -63,6 +63,7 @@ from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternTyp
 from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid
 from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.slicing import Steps, each, finish
 from storage.errors import NewerFormat
 
 FORMAT_VERSION: Final = 1

@@ -10,7 +10,7 @@ from typing import Final, assert_never
 
 from controller.codec import record_message
 from controller.generated import control_pb2 as pb
-from controller.staging import Steps, by_step, contents, release, replay, replay_at_once
+from controller.staging import by_step, replay, replay_at_once
 from controller.state import (
     BrokerRegistration,
     BrokerUnregistered,
@@ -19,6 +19,7 @@ from controller.state import (
     Record,
 )
 from controller.state_machine import EVENTS_PER_TURN, Applied, Event, Restored
+from ottla.core.slicing import Steps
 
 HISTORY_BYTES_MAX: Final = 4 << 20
 """Limit for the changes kept for brokers that reconnect. A broker that needs older ones gets a
@@ -141,7 +142,7 @@ class MetadataImage:
         match event:
             case Applied(index, records):
                 change = yield from _encode(index, records)
-                replaced = yield from replay_at_once(self.state, records, note)
+                yield from replay_at_once(self.state, records, note)
                 self._epoch_starts.extend((one, self.offset) for one in epochs)
                 self.applied_index = index
                 if records:
@@ -149,14 +150,11 @@ class MetadataImage:
             case Restored(offset, records):
                 state = ClusterState()
                 yield from replay(state, records, note)
-                replaced = yield from contents(self.state)
-                replaced += records
                 self.state = state
                 self._forget_history(offset)
                 self.applied_index = max(self.applied_index, offset)
             case _:
                 assert_never(event)
-        del event, records
         for broker in brokers:
             if isinstance(broker, BrokerRegistration):
                 for listener in self._listeners:
@@ -165,7 +163,6 @@ class MetadataImage:
                 for removed in self._removal_listeners:
                     removed(broker.broker_id)
         self.changed.fire()
-        yield from release(replaced)
 
     def _remember(self, change: Change) -> None:
         self.offset = change.offset

@@ -30,6 +30,7 @@ from typing import Final, TypeAlias
 from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
+from ottla.core.slicing import AT_ONCE, Pace
 from ottla.record.batch import (
     ATTRIBUTES_POSITION,
     HEADER,
@@ -41,8 +42,8 @@ from ottla.record.batch import (
 )
 from storage.indexes import RELATIVE_OFFSET_MAX
 from storage.names import final_path
-from storage.pace import AT_ONCE, Pace
 from storage.scan import FAR_WINDOW, read_pages
+from storage.threads import read_bytes
 from storage.vfs import VfsFile
 
 MARKER_BYTES: Final = 78
@@ -237,7 +238,7 @@ class Batches:
             return memoryview(b"")
         if start < 0 or start + size > len(self._window):
             wanted = min(max(size, self._window_bytes), self.size - position)
-            data = self.pace.read(partial(read_pages, self.file, wanted, position), wanted)
+            data = read_bytes(partial(read_pages, self.file, wanted, position), wanted, self.pace)
             self._window, self._window_start, start = memoryview(data), position, 0
         return self._window[start : start + size]
 

@@ -14,13 +14,13 @@ from functools import cache
 from typing import Final
 
 from ottla.core.operating_system import read_ahead
-from ottla.core.slicing import FREE_STEPS, current_work, pause
+from ottla.core.slicing import FREE_STEPS, TooLong, current_work, pause, wait
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD
 from storage.errors import DamagedBatch
 from storage.names import final_path
-from storage.pace import TooLong, readers, wait
 from storage.scan import read_pages
 from storage.slices import FRESH_MS, LogSlice
+from storage.threads import readers
 from storage.vfs import Buffer, NotCached, from_cache, read_cached_into
 
 PIECE_BYTES: Final = 128 * 1024

@@ -15,8 +15,8 @@ from functools import partial
 from typing import Any, Final, TypeAlias, TypeVar, cast
 
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import Work, current_work
-from storage.pace import AT_ONCE, SLICED, Brief, Pace, TooLong, readers, wait
+from ottla.core.slicing import AT_ONCE, SLICED, Brief, Pace, TooLong, Work, current_work, wait
+from storage.threads import readers
 from storage.vfs import NotCached, from_cache
 
 T = TypeVar("T")

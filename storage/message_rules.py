@@ -31,6 +31,7 @@ from itertools import islice
 from struct import Struct
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
+from ottla.core.slicing import AT_ONCE, Pace
 from ottla.record.batch import (
     ATTRIBUTES_POSITION,
     COMPRESSION_MASK,
@@ -44,7 +45,7 @@ from ottla.record.compression import DECOMPRESSED_BYTES_MAX, Buffer, Compression
 from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP, walk_records
 from storage.config import LogConfig, TimestampType
-from storage.pace import AT_ONCE, Pace
+from storage.threads import codecs, unpacked
 from storage.validation import check_size, validate_batch
 
 _CHECKED_BYTES_MAX = 4 << 20
@@ -95,7 +96,7 @@ def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace)
     """`validate_batch`, whose errors are raised, and `apply_rules`."""
     pace.step(_BATCH_STEPS)
     validate = partial(validate_batch, batch, config, internal=False)
-    header = pace.compute(validate) if len(batch) > _CHECKED_BYTES_MAX else validate()
+    header = pace.in_thread(codecs, validate) if len(batch) > _CHECKED_BYTES_MAX else validate()
     try:
         return Prepared(header, apply_rules(batch, header, config, timestamp_ms, pace))
     except ProtocolError as error:
@@ -126,7 +127,7 @@ def apply_rules(
         return batch
     limit = decompressed_bytes_max(config)
     try:
-        with pace.records(batch[HEADER_SIZE:], header.compression, limit) as data:
+        with unpacked(batch[HEADER_SIZE:], header.compression, limit, pace) as data:
             return _check_records(batch, header, data, config, timestamp_ms, pace)
     except TooLarge as error:
         raise too_large(error) from error
@@ -173,7 +174,7 @@ def _check_records(
         check_size(HEADER_SIZE + len(data), config)  # before the records are copied
     header.max_timestamp = walk.max_timestamp
     compress = partial(recompress, header, data, codec, _level(codec, config))
-    packed = pace.compute(compress) if len(data) > _COMPRESSED_BYTES_MAX else compress()
+    packed = pace.in_thread(codecs, compress) if len(data) > _COMPRESSED_BYTES_MAX else compress()
     check_size(header.size, config)
     return memoryview(packed)
 

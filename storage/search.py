@@ -16,15 +16,16 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from ottla.core.errors import DecodeError
+from ottla.core.slicing import SLICED, Pace
 from ottla.record.batch import HEADER_SIZE, BatchHeader
 from ottla.record.compression import DECOMPRESSED_BYTES_MAX
 from ottla.record.spans import iter_spans
 from storage.checked_batches import Batches, Damage, KnownDamage, Walk
 from storage.lookups import computed
-from storage.pace import SLICED, Pace
 from storage.scan import NEAR_WINDOW
 from storage.segment import Segment
 from storage.slices import LogSlice
+from storage.threads import unpacked
 from storage.transaction_index import AbortedTransaction
 
 Found: TypeAlias = tuple[int, int, int]
@@ -294,7 +295,7 @@ def _in_batch(
 def _in_records(
     records: memoryview, header: BatchHeader, timestamp: int, first_offset: int, pace: Pace
 ) -> Found | None:
-    with pace.records(records, header.compression, DECOMPRESSED_BYTES_MAX) as data:
+    with unpacked(records, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:
         for _, _, offset_delta, timestamp_delta, _, _ in iter_spans(data, header):
             found = header.base_timestamp + timestamp_delta
             if found > _TIMESTAMP_MAX:

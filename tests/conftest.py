@@ -12,6 +12,8 @@ import shutil
 
 import pytest
 
+from ottla.core.slicing import guard
+
 pytest.register_assert_rewrite("tests.support", "tests.property", "tests.chaos")
 
 pytest_plugins = [
@@ -23,6 +25,7 @@ pytest_plugins = [
 
 
 def pytest_configure() -> None:
+    guard.is_strict = True
     # Tests ask servers of their own by urllib, which would ask the proxy of the machine.
     for name in ("no_proxy", "NO_PROXY"):
         os.environ[name] = ",".join(filter(None, (os.environ.get(name), "127.0.0.1,localhost")))

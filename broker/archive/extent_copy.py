@@ -10,9 +10,8 @@ from typing import TYPE_CHECKING, Final
 from crc32c import crc32c
 
 from ottla.core.clock import Clock
-from ottla.core.slicing import FREE_STEPS, pause
+from ottla.core.slicing import FREE_STEPS, pause, wait
 from storage.checking import SliceCheck
-from storage.pace import wait
 from storage.slices import LogSlice, TargetedSlice
 from storage.vfs import read_cached_into
 

@@ -7,7 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from controller.generated import control_pb2 as pb
-from controller.staging import each, run_steps
+from ottla.core.slicing import each, run_steps
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache

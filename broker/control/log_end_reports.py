@@ -19,11 +19,11 @@ from broker.control.requests import LogPosition
 from controller.elections import awaited_directories, awaits_log_ends
 from controller.generated import metadata_pb2 as pb
 from controller.rules import rules_of
-from controller.staging import Steps, each
 from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.slicing import Steps, each
 
 PartitionId = tuple[Uuid, int]
 LogPositions = Callable[[Sequence[PartitionId]], Sequence[LogPosition]]

@@ -18,16 +18,7 @@ from controller.mirror_state import (
     MirrorLink,
     MirrorLinkRemoved,
 )
-from controller.staging import (
-    OBJECTS_PER_STEP,
-    RECORDS_PER_STEP,
-    Steps,
-    contents,
-    each,
-    finish,
-    release,
-    replay_at_once,
-)
+from controller.staging import OBJECTS_PER_STEP, RECORDS_PER_STEP, replay_at_once
 from controller.state import (
     TOPIC,
     Account,
@@ -59,6 +50,7 @@ from ottla.core.acls import Acl, AclPermission
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.scram import ScramMechanism
+from ottla.core.slicing import Steps, each, finish
 from storage.interpreter import untrack
 
 
@@ -195,15 +187,13 @@ class MetadataCache:
         """Apply the records up to `offset`."""
         self.check_not_older(controller_epoch, offset)
         delta = MetadataDelta()
-        replaced = yield from replay_at_once(self.state, records, partial(_note, delta))
+        yield from replay_at_once(self.state, records, partial(_note, delta))
         if delta.deleted:
             delta.partitions = [p for p in delta.partitions if p.topic_id in self.state.topics]
             delta.is_name_reused = not self.state.topic_ids.keys().isdisjoint(
                 delta.deleted.values()
             )
         yield from self._advance(offset, controller_epoch, delta)
-        del delta
-        yield from release(replaced)
 
     def install_in_steps(
         self, state: ClusterState, offset: int, controller_epoch: int
@@ -211,12 +201,8 @@ class MetadataCache:
         """Replace the whole image by a snapshot."""
         self.check_not_older(controller_epoch, offset)
         delta = yield from _difference(self.state, state)
-        replaced = yield from contents(self.state)
         self.state = state
         yield from self._advance(offset, controller_epoch, delta)
-        replaced += delta.acls
-        del delta
-        yield from release(replaced)
 
     def _advance(self, offset: int, controller_epoch: int, delta: MetadataDelta) -> Steps[None]:
         self._previous_offset, self.offset = self.offset, offset

@@ -12,11 +12,11 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import ReplicaState
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.staging import Steps, each
 from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import Steps, each
 
 logger = logging.getLogger(__name__)
 

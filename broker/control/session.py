@@ -16,11 +16,12 @@ from controller.codec import decode_records
 from controller.generated import control_pb2 as pb
 from controller.leases import LONGER_MAX
 from controller.rules import rules_of
-from controller.staging import Steps, release, replay, run_steps
+from controller.staging import replay
 from controller.state import ClusterState, Record
 from controller.timeouts import UsualDelay
 from controller.upgrades import THIS_RELEASE
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import Steps, run_steps
 
 logger = logging.getLogger(__name__)
 
@@ -62,11 +63,9 @@ class MetadataReceiver:
         if snapshot:
             state = ClusterState()
             yield from replay(state, records)
-            yield from release(records)
             yield from cache.install_in_steps(state, message.offset, message.controller_epoch)
         elif records:
             yield from cache.apply_in_steps(records, message.offset, message.controller_epoch)
-            yield from release(records)
         else:
             cache.check_not_older(message.controller_epoch, message.offset)
             return False

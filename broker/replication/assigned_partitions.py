@@ -26,10 +26,10 @@ from broker.replication.state.progress import BrokerView
 from broker.replication.throttle import throttled_in
 from broker.replication.traffic import TopicTraffic
 from controller.rules import rules_of
-from controller.staging import Steps, each, finish
 from controller.state import ALL_BROKERS, BROKER, TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import Steps, each, finish
 from ottla.core.topic_configs import topic_defaults
 from storage.config import LogConfig
 

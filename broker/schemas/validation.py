@@ -21,12 +21,13 @@ from broker.schemas.validation_pattern import WINDOW_BYTES, compile_run, read_ru
 from broker.schemas.validation_records import SCHEMAS_MAX, Named, frames, named_schemas
 from broker.schemas.validation_worker import ERRORS_MAX, Faults, Job, Worker
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
+from ottla.core.slicing import Brief, Pace, TooLong, wait
 from ottla.record.batch import ATTRIBUTES_POSITION, COMPRESSION_MASK, HEADER_SIZE, BatchHeader
 from ottla.record.compression import Buffer, Compression, TooLarge
 from ottla.schemas.state import Content, RegistryState, Version
 from storage.config import LogConfig, SchemaRule
 from storage.message_rules import Prepared, decompressed_bytes_max, prepare, too_large
-from storage.pace import Brief, Pace, TooLong, wait
+from storage.threads import unpacked
 
 _ACCEPTED_MAX: Final = 20_000
 """How many accepted ids a broker remembers. With one more it forgets all."""
@@ -123,7 +124,7 @@ class SchemaValidator:
         if codec is Compression.NONE:
             names = self._names(packed, count, rule.part, pace)
         else:
-            with pace.records(packed, codec, bytes_max) as data:
+            with unpacked(packed, codec, bytes_max, pace) as data:
                 names = self._names(data, count, rule.part, pace)
         found = {named: self._version(topic, rule, named, pace) for named in names}
         if not all(found.values()):
@@ -281,7 +282,7 @@ def _find(
 ) -> Faults:
     """The records that name one of the keys of `reasons`."""
     count, faults = 0, []
-    with pace.records(packed, header.compression, bytes_max) as data:
+    with unpacked(packed, header.compression, bytes_max, pace) as data:
         for index, framed in frames(data, header.record_count, rule.part, pace.step):
             if (reason := reasons.get(framed and framed.schema)) is not None:
                 count += 1

@@ -20,8 +20,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 from ottla.core.identifiers import Uuid
-from ottla.core.slicing import FREE_STEPS, pause
-from storage.pace import detach
+from ottla.core.slicing import FREE_STEPS, detach, pause
 
 if TYPE_CHECKING:
     from broker.replication.interfaces import Offsets

@@ -22,11 +22,12 @@ from typing import TYPE_CHECKING, Final
 from zlib import crc32
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.slicing import Pace
 from ottla.record.batch import HEADER_SIZE, BatchHeader, iter_headers, read_varint
 from ottla.record.compression import DECOMPRESSED_BYTES_MAX, Buffer
 from ottla.record.spans import iter_spans
 from storage.lookups import computed
-from storage.pace import Pace
+from storage.threads import read_bytes, unpacked
 
 if TYPE_CHECKING:
     from storage.log import LogSlice
@@ -87,13 +88,13 @@ def message_set(
 def _convert(found: LogSlice, fetch_offset: int, version: int, pace: Pace) -> MessageSet:
     out = bytearray()
     end_offset = found.end_offset
-    batches = memoryview(pace.read(found.read, found.size))
+    batches = memoryview(read_bytes(found.read, found.size, pace))
     for position, header in iter_headers(batches):
         pace.step(_RECORD_STEPS)
         if header.is_control:
             continue
         packed = batches[position + HEADER_SIZE : position + header.size]
-        with pace.records(packed, header.compression, DECOMPRESSED_BYTES_MAX) as data:
+        with unpacked(packed, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:
             for start, _, offset_delta, _, _, _ in iter_spans(data, header):
                 pace.step(_RECORD_STEPS)
                 if header.base_offset + offset_delta >= fetch_offset:

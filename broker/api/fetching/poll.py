@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Protocol
 
-from ottla.core.slicing import paced
+from ottla.core.slicing import TooLong, detach, discard, drain, paced
 from ottla.protocol.messages.fetch_response import FetchResponse
-from storage.pace import TooLong, detach, discard, drain
 
 if TYPE_CHECKING:
     from broker.api.fetching.fetched_partitions import FetchedPartition, FetchSession

@@ -51,7 +51,7 @@ from broker.coordinators.runtime.responses import respond_when_done
 from broker.replication.leader.replica_selector import ReadableReplica, preferred_replica
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.slicing import current_work, paced, pause
+from ottla.core.slicing import TooLong, current_work, drain, paced, pause, start
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchRequest
 from ottla.protocol.messages.fetch_response import (
@@ -65,7 +65,6 @@ from ottla.protocol.messages.fetch_response import (
 from storage.checking import PIECE_BYTES, checked, needs_check
 from storage.lookups import NotDownloaded, briefly, patiently
 from storage.memory import budget
-from storage.pace import TooLong, drain, start
 from storage.slices import MemorySlice
 
 if TYPE_CHECKING:

@@ -41,7 +41,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.session import Session, client_text
 from broker.coordinators.transactions.admission import BatchOrigin
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
-from ottla.core.slicing import paced
+from ottla.core.slicing import SLICED, Pace, TooLong, paced, start, wait
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Buffer
 from ottla.protocol.messages.produce_request import PartitionProduceData, ProduceRequest
@@ -60,7 +60,6 @@ from ottla.record.batch import (
     read_header,
 )
 from storage.message_rules import Prepared, needs_preparing, prepare
-from storage.pace import SLICED, Pace, TooLong, start, wait
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -9,10 +9,9 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import Reply
 from broker.common.direct_future import DirectFuture
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import FREE_STEPS
+from ottla.core.slicing import FREE_STEPS, detach, drain
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_response import PartitionProduceResponse, ProduceResponse
-from storage.pace import detach, drain
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

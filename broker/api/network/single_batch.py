@@ -25,6 +25,7 @@ from broker.api.handlers.produce_acks import TIMED_OUT
 from broker.api.network.exchange import Exchange
 from broker.api.security.access import Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import TooLong
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_request import (
     PartitionProduceData,
@@ -32,7 +33,6 @@ from ottla.protocol.messages.produce_request import (
     TopicProduceData,
 )
 from ottla.record.batch import ATTRIBUTES_POSITION, HEADER_SIZE, TRANSACTIONAL_BIT
-from storage.pace import TooLong
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -20,11 +20,12 @@ from broker.api.security.access import Operation, ResourceType
 from broker.api.security.session import Rights, Session
 from broker.common.long_lived import LongLived
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from controller.staging import RECORDS_PER_STEP, Steps
+from controller.staging import RECORDS_PER_STEP
 from controller.state import AclAdded, AclRemoved
 from ottla.core.acls import SUPPORTED_OPERATIONS
 from ottla.core.authorization import AccessRules, ClientRules, Decision, Rule
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import Steps
 from storage.memory import budget
 
 DECISIONS_MAX: Final = 100_000

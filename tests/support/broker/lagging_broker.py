@@ -9,9 +9,9 @@ from typing import Any, cast
 from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataDelta
-from controller.staging import finish
 from controller.state import AclAdded, AclRemoved
 from ottla.core.acls import Acl
+from ottla.core.slicing import finish
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.entities import EntityType, paths, values
 from tests.support.broker.dispatched import ask

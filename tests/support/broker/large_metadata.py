@@ -14,7 +14,6 @@ from broker.control.metadata_cache import MetadataCache
 from broker.control.session import MetadataReceiver
 from controller.image import MetadataImage
 from controller.sessions import BrokerSession
-from controller.staging import run_steps
 from controller.state import (
     AclAdded,
     AclRemoved,
@@ -27,6 +26,7 @@ from controller.state import (
 )
 from controller.state_machine import Applied, Restored
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.slicing import run_steps
 from tests.support.broker.replica_manager import Node, lead, running
 from tests.support.turns.measuring import SAMPLES_MAX
 from tests.support.waiting import async_wait_until

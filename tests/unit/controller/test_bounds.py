@@ -20,12 +20,12 @@ from controller.image import MetadataImage
 from controller.quorum.commands import COMMAND_BYTES_MAX
 from controller.quota_commands import USER_CHARACTERS_MAX
 from controller.sessions import BrokerSession
-from controller.staging import finish
 from controller.state import PartitionMetadata, partition_records
 from controller.state_machine import Applied, Restored
 from controller.user_commands import NAME_CHARACTERS_MAX, SALT_BYTES_MAX
 from ottla.core.config_spec import VALUE_CHARACTERS_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import finish
 from tests.support.controller.cluster_states import Cluster
 
 GRPC_DEFAULT_BYTES_MAX = 4 << 20

@@ -13,7 +13,6 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.codec import encode_snapshot, record_message
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
-from controller.staging import Steps, finish
 from controller.state import (
     AclAdded,
     AclRemoved,
@@ -25,6 +24,7 @@ from controller.state import (
 from controller.state_machine import Applied, MetadataStateMachine, Restored
 from ottla.core.acls import AclPermission
 from ottla.core.errors import ProtocolError
+from ottla.core.slicing import Steps, finish
 from tests.support.broker.large_metadata import (
     CREATED,
     Path,

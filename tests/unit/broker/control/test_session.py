@@ -11,11 +11,11 @@ from broker.control.session import ControlSession, MetadataReceiver
 from controller.codec import record_message
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
-from controller.staging import finish
 from controller.state import ProducerIdsAllocated
 from controller.timeouts import UsualDelay
 from controller.upgrades import THIS_RELEASE
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.slicing import finish
 from tests.support.broker.fake_controller import CLUSTER, FakeCall, FakeController
 from tests.support.controller.cluster_states import Cluster
 from tests.support.virtual_time import run_on_virtual_time

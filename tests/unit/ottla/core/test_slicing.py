@@ -6,7 +6,6 @@ from typing import Any, cast
 from ottla.core.clock import ManualClock
 from ottla.core.slicing import (
     FREE_STEPS,
-    RESUMED_MAX,
     TURN_MS,
     SharedTurns,
     Work,
@@ -16,6 +15,7 @@ from ottla.core.slicing import (
     pause,
     run_coroutine,
 )
+from ottla.core.slicing.turns import RESUMED_MAX
 
 
 def test_tasks_that_wake_together_share_the_time_of_each_turn() -> None:

@@ -14,6 +14,7 @@ from broker.api.security.session import Session
 from broker.coordinators.transactions.admission import Admissions
 from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode
+from ottla.core.slicing import SLICED, wait
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_offsets_request import (
     ListOffsetsPartition,
@@ -28,12 +29,12 @@ from ottla.protocol.messages.produce_request import (
 from ottla.record.batch import iter_records, read_header
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
-from storage import pace
+from storage import threads
 from tests.support.turns.measuring import exchange, frame_of, serving
 from tests.support.turns.record_cases import TIME_MS, broker
 from tests.unit.broker.replication.replication_support import lead
 
-LARGE = bytes(2 * pace.UNPACKED_BYTES_MAX)
+LARGE = bytes(2 * threads.UNPACKED_BYTES_MAX)
 
 
 def batch(value: bytes = LARGE, timestamp: int = TIME_MS, **options: Any) -> bytearray:
@@ -155,16 +156,16 @@ def test_only_a_few_large_batches_are_in_memory_at_a_time(monkeypatch: pytest.Mo
     async def test() -> None:
         services, (partition,) = broker(cleanup_policy="compact")
         ahead: list[int] = []
-        decompress = pace.decompress_to_view
+        decompress = threads.decompress_to_view
 
         def counted(*arguments: Any) -> Any:
             ahead.append(len(ahead) + 1 - partition.log_end_offset)
             return decompress(*arguments)
 
-        monkeypatch.setattr(pace, "decompress_to_view", counted)
+        monkeypatch.setattr(threads, "decompress_to_view", counted)
         await asyncio.gather(*(result(send(services, request(batch()))) for _ in range(40)))
         assert len(ahead) == 40
-        assert max(ahead) <= pace.UNPACKED_BATCHES_MAX
+        assert max(ahead) <= threads.UNPACKED_BATCHES_MAX
 
     asyncio.run(test())
 
@@ -186,10 +187,10 @@ def test_a_long_search_is_remembered_and_ends_although_the_log_grows() -> None:
 
 def test_a_log_that_closes_during_a_search_is_not_damaged(monkeypatch) -> None:
     def later(_: object, function: Any) -> Any:  # a real thread may finish before the loop pauses
-        pace.wait(asyncio.sleep(0))
+        wait(asyncio.sleep(0))
         return function()
 
-    monkeypatch.setattr(pace, "_in_thread", later)
+    monkeypatch.setattr(SLICED, "in_thread", later)
 
     async def test() -> None:
         services, (partition,) = broker()

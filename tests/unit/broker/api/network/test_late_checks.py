@@ -19,8 +19,8 @@ from storage import checking
 from storage.checking import checked
 from storage.errors import DamagedBatch
 from storage.memory import budget
-from storage.pace import readers
 from storage.slices import FRESH_MS, LogSlice
+from storage.threads import readers
 from storage.vfs import OpenMode, OsVfs
 from tests.support.in_loop import in_loop
 from tests.support.storage.page_cache import FakePageCache

@@ -19,7 +19,6 @@ from broker.api.quotas.table import QuotaKind
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.authorizer import AllowAll
 from broker.common.measures import ErrorCounts
-from ottla.core import slicing as time_slicing
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
@@ -37,7 +36,7 @@ UNKNOWN_ID = b"u" * 16
 
 @pytest.fixture(autouse=True)
 def every_step_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(time_slicing, "TURN_MS", 0)
+    monkeypatch.setattr("ottla.core.slicing.turns.TURN_MS", 0)
 
 
 def naming(count: int) -> bytes:
@@ -153,7 +152,7 @@ async def test_the_error_of_a_handler_becomes_its_response_and_counts_once(kind:
 async def test_a_lost_connection_cancels_the_future_of_the_handler(
     turn_ms: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(time_slicing, "TURN_MS", turn_ms)
+    monkeypatch.setattr("ottla.core.slicing.turns.TURN_MS", turn_ms)
     waiting, called = asyncio.get_running_loop().create_future(), asyncio.Event()
     async with connected(lambda request: called.set() or waiting) as client:
         client.writer.write(naming(MANY))

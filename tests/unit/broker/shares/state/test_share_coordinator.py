@@ -14,7 +14,6 @@ from controller.state import (
     TopicRemoved,
     Undeletion,
 )
-from ottla.core import slicing as time_slicing
 from ottla.core.errors import ProtocolError
 from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop, turns
@@ -159,7 +158,7 @@ async def test_an_operation_waits_until_the_coordinator_knows_a_new_topic() -> N
 @pytest.mark.parametrize("turn_ms", [0, 1_000])
 @in_loop
 async def test_a_busy_log_is_pruned_and_idle_keys_survive(monkeypatch, turn_ms) -> None:
-    monkeypatch.setattr(time_slicing, "TURN_MS", turn_ms)
+    monkeypatch.setattr("ottla.core.slicing.turns.TURN_MS", turn_ms)
     monkeypatch.setattr(share_coordinator, "LOOK_MS", 0)  # so it also looks while a step pauses
     async with share_brokers(outdated_records_max=10) as brokers:
         states = brokers.one.states

@@ -1,0 +1,55 @@
+"""Spreads long work over several turns of the event loop, so that it delays nobody for long.
+
+"Long work" in docs/internals/architecture.md explains the rules.
+"""
+
+from ottla.core.slicing.guard import no_pauses
+from ottla.core.slicing.pace import AT_ONCE, SLICED, Brief, Pace, TooLong
+from ottla.core.slicing.steps import ITEMS_PER_TURN, Steps, each, finish, for_each, run_steps
+from ottla.core.slicing.turns import GC_THRESHOLDS, TURN_MS, SharedTurns
+from ottla.core.slicing.work import (
+    FREE_STEPS,
+    Work,
+    check_after_pauses,
+    current_work,
+    detach,
+    discard,
+    drain,
+    paced,
+    paced_sorted,
+    pause,
+    run_coroutine,
+    start,
+    wait,
+)
+
+__all__ = [
+    "AT_ONCE",
+    "FREE_STEPS",
+    "GC_THRESHOLDS",
+    "ITEMS_PER_TURN",
+    "SLICED",
+    "TURN_MS",
+    "Brief",
+    "Pace",
+    "SharedTurns",
+    "Steps",
+    "TooLong",
+    "Work",
+    "check_after_pauses",
+    "current_work",
+    "detach",
+    "discard",
+    "drain",
+    "each",
+    "finish",
+    "for_each",
+    "no_pauses",
+    "paced",
+    "paced_sorted",
+    "pause",
+    "run_coroutine",
+    "run_steps",
+    "start",
+    "wait",
+]

@@ -1,0 +1,50 @@
+"""Forbids pauses in functions that other tasks must not see half done."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections.abc import Callable
+from types import CodeType, FrameType
+from typing import Any, Final, TypeVar
+
+from ottla.core.errors import InvariantError
+
+logger = logging.getLogger(__name__)
+
+FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])
+
+is_strict = False
+"""Tests set this. Every call of `pause` or `paced` is then checked, and a misplaced one raises."""
+_guarded: Final[dict[int, CodeType]] = {}  # by id, because hashing code is slow
+_reported: Final[set[str]] = set()
+
+
+def no_pauses(function: FunctionT) -> FunctionT:
+    """Forbid pauses in `function` and in all that it calls.
+
+    This adds no cost to a call: a pause looks for such functions on its stack. A `Work` that the
+    function starts has its own stack and may pause, since the function continues meanwhile.
+    """
+    _guarded[id(function.__code__)] = function.__code__
+    return function
+
+
+def may_pause() -> bool:
+    """Whether the caller may pause. If not, the bug is reported."""
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None:
+        if id(frame.f_code) in _guarded:
+            report(f"a pause inside {frame.f_code.co_qualname}, which must not pause")
+            return False
+        frame = frame.f_back
+    return True
+
+
+def report(bug: str) -> None:
+    """A node only logs the bug. Skipping a pause is safe, and failing inside a mutator is not."""
+    if is_strict:
+        raise InvariantError(bug)
+    if bug not in _reported:
+        _reported.add(bug)
+        logger.error("skipped %s; please report this bug", bug, stack_info=True)

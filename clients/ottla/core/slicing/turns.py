@@ -1,0 +1,104 @@
+"""Divides the turns of the event loop among the work that wants to continue.
+
+Work that has just started shares one slice of each turn, and work that has paused shares another.
+The length of a turn therefore does not grow with the number of large requests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import time
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+from ottla.core.clock import Clock
+
+TURN_MS: Final = 2
+"""The length of a slice. Work lets other tasks run after this long."""
+RESUMED_MAX: Final = 4
+"""How many pieces of short work, and of long work, continue in one turn."""
+SHORT_MS: Final = 20
+"""Work is short until it has had this much time. Short work takes turns with all other short work.
+Long work waits until fewer than RESUMED_MAX others have begun, which limits its memory."""
+GC_THRESHOLDS: Final = (10_000, 0, 10)
+"""Of a node. Waiting requests have about 20 objects each. Python's own thresholds would visit them
+again and again, for 4 % of the CPU time with 1,000 busy connections."""
+_PAUSED_GC_THRESHOLDS: Final = (2_500, 0, 1_200)
+"""While work is paused. Its objects survive, so a young collection of the usual size would take
+10 ms. A full collection would visit all of them, although they are freed when the work ends."""
+_PAUSED_GC_SECONDS: Final = 2.0
+"""They apply this long after the last pause, since work also waits for the controller."""
+
+
+class SharedTurns:
+    """Lets tasks that wake together share TURN_MS of each turn."""
+
+    def __init__(self) -> None:
+        self._ends_ms: int | None = None
+
+    async def wait(self, clock: Clock) -> None:
+        """Return in the first turn that has time left. This is usually the current one."""
+        while self._ends_ms is not None and clock.now_ms() >= self._ends_ms:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        if self._ends_ms is None:
+            self._ends_ms = clock.now_ms() + TURN_MS
+            asyncio.get_running_loop().call_soon(self._end_turn)
+
+    def _end_turn(self) -> None:
+        self._ends_ms = None
+
+
+class Turns:
+    """Divides the turns of one event loop among its work."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
+        self.now = timer(loop)
+        self._new_work_ends: float | None = None
+        self._short: deque[asyncio.Future[float]] = deque()
+        self._long: deque[asyncio.Future[float]] = deque()
+        self._is_scheduled = False
+        self._usual_collections: asyncio.TimerHandle | None = None
+
+    def end_for_new_work(self) -> float:
+        if self._new_work_ends is None:
+            self._new_work_ends = self.now() + TURN_MS / 1000
+            self.loop.call_soon(setattr, self, "_new_work_ends", None)
+        return self._new_work_ends
+
+    def next_slice(self, is_long: bool, *, has_begun: bool) -> asyncio.Future[float]:
+        """Completes when work may continue, with the length of its slice in milliseconds."""
+        future: asyncio.Future[float] = self.loop.create_future()
+        if has_begun:
+            self._long.appendleft(future)
+        else:
+            (self._long if is_long else self._short).append(future)
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            if self._usual_collections is not None:
+                self._usual_collections.cancel()
+            gc.set_threshold(*_PAUSED_GC_THRESHOLDS)
+            self.loop.call_soon(self._resume)
+        return future
+
+    def _resume(self) -> None:
+        queues = [queue for queue in (self._short, self._long) if queue]
+        if not queues:
+            self._is_scheduled = False
+            self._usual_collections = self.loop.call_later(
+                _PAUSED_GC_SECONDS, gc.set_threshold, *GC_THRESHOLDS
+            )
+            return
+        for queue in queues:
+            count = min(len(queue), RESUMED_MAX)
+            for _ in range(count):
+                if not (future := queue.popleft()).done():
+                    future.set_result(TURN_MS / len(queues) / count)
+        self.loop.call_soon(self._resume)  # after the tasks that have just been woken
+
+
+def timer(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
+    """The time of asyncio's own loops is exact, or virtual. uvloop's stands still in a turn."""
+    return loop.time if isinstance(loop, asyncio.BaseEventLoop) else time.perf_counter
