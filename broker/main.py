@@ -28,10 +28,10 @@ from broker.node.output import log_grpc_output, log_uncaught_exceptions, seems_t
 from broker.node.reloading import reloaded, watch_sighup
 from broker.node.systemd import Notify, ServiceState, service_manager
 from broker.server.settings import NodeSettings
+from broker.server.settings.addresses import names_on_loopback
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
 from broker.server.settings.memory import fit_to_memory
-from broker.server.settings.places import names_on_loopback
 from ottla import __version__
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import random_uuid, uuid_text

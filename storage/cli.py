@@ -16,7 +16,7 @@ from ottla.cli.output import fail, flush, print_json, print_table, say, write
 from ottla.core.errors import ConfigError, OttlaError
 
 if TYPE_CHECKING:
-    from storage.inspection.places import LogFolder, Place
+    from storage.inspection.selection import LogFolder, Selection
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -80,22 +80,22 @@ def verify(
     """
     from storage.inspection import show
     from storage.inspection.compare import all_together, by_name, by_topic_id, compare_replicas
-    from storage.inspection.directory_check import check_places
+    from storage.inspection.directory_check import check_directories
     from storage.inspection.log_check import CheckOptions
-    from storage.inspection.places import find_places
+    from storage.inspection.selection import select_logs
     from storage.vfs import OsVfs
 
     vfs = OsVfs()
     try:
-        places = find_places(vfs, paths)
-        progress = _Progress(places)
+        selections = select_logs(vfs, paths)
+        progress = _Progress(selections)
         options = CheckOptions(deep=deep, gaps_allowed=not no_gaps)
-        directories = check_places(
-            vfs, places, options, on_log=progress.log, progress=progress.read
+        directories = check_directories(
+            vfs, selections, options, on_log=progress.log, progress=progress.read
         )
         group_of = by_topic_id
         if compare:
-            group_of = by_name if any(place.whole for place in places) else all_together
+            group_of = by_name if any(selection.whole for selection in selections) else all_together
         comparisons = compare_replicas(
             vfs, directories, group_of=group_of, on_log=progress.compared
         )
@@ -318,8 +318,8 @@ def _sentence(error: Exception) -> str:
 class _Progress:
     """Prints a line to standard error every two seconds while a check runs."""
 
-    def __init__(self, places: list[Place]) -> None:
-        self._total = sum(len(place.logs) for place in places)
+    def __init__(self, selections: list[Selection]) -> None:
+        self._total = sum(len(selection.logs) for selection in selections)
         self._logs = 0
         self._bytes = 0
         self._current = ""

@@ -21,6 +21,7 @@ MODULES: Final = {
     "app.codecs.formats": "ottla.app.codecs.registry",
     "app.engine.garbage": "ottla.moved",
     "app.engine.lane": "ottla.app.engine.partition_queue",
+    "app.engine.outbox": "ottla.app.engine.commit_buffer",
     "app.engine.outlet": "ottla.app.engine.batch_producer",
     "app.observer": "ottla.app.interfaces",
     "app.runner": "ottla.app.interfaces",
@@ -29,6 +30,7 @@ MODULES: Final = {
     "app.serving.metrics": "ottla.app.serving.telemetry",
     "app.serving.tracing": "ottla.app.serving.telemetry",
     "cli.acl_words": "ottla.core.acl_words",
+    "cli.cluster_places": "ottla.cli.cluster_layout",
     "cli.dry_run": "ottla.cli.safeguards",
     "cli.lines": "ottla.cli.line_input",
     "cli.plan_table": "ottla.cli.reassign",
@@ -69,7 +71,14 @@ PACKAGES: Final = {
 
 NAMES: Final = {
     "app.engine.lane": {"Lane": "PartitionQueue"},
+    "app.engine.outbox": {
+        "Outbox": "CommitBuffer",
+        "WAVE_BYTES_MAX": "BATCH_BYTES_MAX",
+        "WAVE_RECORDS_MAX": "BATCH_RECORDS_MAX",
+        "WAVE_SOURCE_BYTES_MAX": "BATCH_SOURCE_BYTES_MAX",
+    },
     "app.engine.outlet": {"Outlet": "BatchProducer"},
+    "cli.cluster_places": {"Places": "ClusterLayout", "places_of": "layout_of"},
     "local.tally": {"Tally": "HitCounter"},
     "core.settings": {
         "setting_of": "run_time_setting",

@@ -33,8 +33,8 @@ from controller.quorum.journal import Entry, Journal
 from controller.quorum.library import CANDIDATE, FOLLOWER, Node, SyncObj
 from controller.quorum.members import Members, voters_in
 from controller.quorum.messages import PROMISES, Message
-from controller.quorum.outbox import Outbox
 from controller.quorum.outcomes import Applied, Lost, Outcome, Refused
+from controller.quorum.send_buffer import SendBuffer
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
 from controller.quorum.voter_changes import VoterChanges
@@ -92,12 +92,12 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self.members.read_log(state.voters, journal[:])
         conf = _settings(timings, journal)
         self._elections = Elections(node_id, conf.raftMinTimeout, conf.raftMaxTimeout, source)
-        self._outbox = Outbox(self.members)
+        self._send_buffer = SendBuffer(self.members)
         super().__init__(
             Node(node_id),
             [Node(voter) for voter in self.members.voters.ids if voter != node_id],
             conf=conf,
-            transport=self._outbox,
+            transport=self._send_buffer,
         )
         self.changes = VoterChanges(self, node_id, timings.election_min_ms / 1000)
         self._SyncObj__serializer = snapshots
@@ -237,7 +237,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         return max(0, known - int(self.raftLastApplied))
 
     def _flush(self) -> None:
-        messages, self._outbox.messages = self._outbox.messages, []
+        messages, self._send_buffer.messages = self._send_buffer.messages, []
         if any(message["type"] in PROMISES for _, message in messages):
             self._journal.sync()
         for peer_id, message in messages:
@@ -383,7 +383,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
     def _acknowledge(
         self, node: Node, next_index: int, *, reset: bool = False, success: bool = False
     ) -> None:
-        self._outbox.send(
+        self._send_buffer.send(
             node,
             {
                 "type": "next_node_idx",
@@ -437,7 +437,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self._SyncObj__raftLeader = None
         self._elections.ask_promises(term)
         for node in self._SyncObj__otherNodes:
-            self._outbox.send(
+            self._send_buffer.send(
                 node,
                 {
                     "type": "pre_vote",
@@ -458,7 +458,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
             and self.members.is_meant(message["directory_id"])
         )
         index, voters = self.committed_voter_set()
-        self._outbox.send(
+        self._send_buffer.send(
             node,
             {
                 "type": "pre_vote_response",

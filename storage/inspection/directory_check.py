@@ -13,8 +13,8 @@ from storage.directory import StopState
 from storage.inspection.kafka_directory import KafkaDirectory, read_kafka_directory
 from storage.inspection.leftovers import leftovers_of_directory
 from storage.inspection.log_check import CheckOptions, LogCheck, Progress
-from storage.inspection.places import LogFolder, Place
 from storage.inspection.report import DirectoryReport, LogReport, Severity
+from storage.inspection.selection import LogFolder, Selection
 from storage.inspection.stored import StoredLog, open_checkpoints
 from storage.vfs import OpenMode, Vfs
 
@@ -28,43 +28,45 @@ _STOPS = {
 }
 
 
-def check_places(
+def check_directories(
     vfs: Vfs,
-    places: Sequence[Place],
+    selections: Sequence[Selection],
     options: CheckOptions,
     *,
     open_store: OpenCheckpoints = open_checkpoints,
     on_log: Callable[[LogFolder], None] = lambda log: None,
     progress: Progress = lambda count: None,
 ) -> list[DirectoryReport]:
-    """Check all places. `on_log` is called before each log is read.
+    """Check all selections. `on_log` is called before each log is read.
 
     A broker keeps its checkpoints in the first of its log directories. The checkpoints in all of
-    `places` are therefore searched for every log. Raises OSError if a directory cannot be read.
+    `selections` are therefore searched for every log. Raises OSError if a directory cannot be read.
     """
-    reports = [DirectoryReport(place.directory) for place in places]
+    reports = [DirectoryReport(selection.directory) for selection in selections]
     stores: list[Checkpoints] = []
     theirs: list[KafkaDirectory | None] = []
-    for place, report in zip(places, reports, strict=True):
-        theirs.append(_check_directory(vfs, place, report))
+    for selection, report in zip(selections, reports, strict=True):
+        theirs.append(_check_directory(vfs, selection, report))
         try:
-            store = open_store(place.directory)
+            store = open_store(selection.directory)
         except DecodeError as error:
             message = f"not readable ({error}): the next start moves it aside and reads all logs"
-            path = os.path.join(place.directory, names.CHECKPOINTS)
+            path = os.path.join(selection.directory, names.CHECKPOINTS)
             report.findings.add(Severity.WARNING, path, message)
         else:
             stores += [] if store is None else [store]
-    for place, report, kafka in zip(places, reports, theirs, strict=True):
-        for log in place.logs:
+    for selection, report, kafka in zip(selections, reports, theirs, strict=True):
+        for log in selection.logs:
             on_log(log)
             report.logs.append(_check_log(vfs, log, report, stores, kafka, options, progress))
     return reports
 
 
-def _check_directory(vfs: Vfs, place: Place, report: DirectoryReport) -> KafkaDirectory | None:
+def _check_directory(
+    vfs: Vfs, selection: Selection, report: DirectoryReport
+) -> KafkaDirectory | None:
     """Check the identity of a directory, how it was last stopped, and which other files it has."""
-    path, findings = place.directory, report.findings
+    path, findings = selection.directory, report.findings
     kafka = read_kafka_directory(vfs, path)
     try:
         meta = marks.read_meta(vfs, path)
@@ -90,7 +92,7 @@ def _check_directory(vfs: Vfs, place: Place, report: DirectoryReport) -> KafkaDi
     elif report.stop in ("killed", "unclean"):
         message = "it was not stopped cleanly: the next start scans from the recovery points"
         findings.add(Severity.INFO, path, message)
-    if place.whole:
+    if selection.whole:
         for severity, name, message in leftovers_of_directory(vfs.listdir(path)):
             findings.add(severity, os.path.join(path, name), message)
     return kafka

@@ -10,7 +10,7 @@ from ottla.core.errors import DecodeError
 from storage import marks
 from storage.checkpoints import LogKey
 from storage.inspection.dump import DumpError, Row, dump_checkpoint
-from storage.inspection.places import find_places
+from storage.inspection.selection import select_logs
 from storage.inspection.stored import StoredLog, open_checkpoints
 from storage.vfs import Vfs
 
@@ -167,16 +167,16 @@ def dump_checkpoints(vfs: Vfs, path: str) -> Iterator[Row]:
     Raises ConfigError if nothing there belongs to a log, or if its directory is damaged. Raises
     DumpError if the checkpoints are missing or damaged, or if a log has no topic id.
     """
-    for place in find_places(vfs, [path]):
-        meta = marks.read_meta(vfs, place.directory)
+    for selected in select_logs(vfs, [path]):
+        meta = marks.read_meta(vfs, selected.directory)
         try:
-            store = open_checkpoints(place.directory)
+            store = open_checkpoints(selected.directory)
             if meta is None or store is None:
                 raise DumpError(
-                    f"{place.directory or '.'} holds no checkpoints: a broker keeps them in the "
+                    f"{selected.directory or '.'} holds no checkpoints: a broker keeps them in the "
                     "first of its log.dirs"
                 )
-            for log in place.logs:
+            for log in selected.logs:
                 topic_id = marks.read_partition_metadata(vfs, log.path)
                 if topic_id is None:
                     raise DumpError(f"{log.path} has no readable topic id")

@@ -13,10 +13,10 @@ from ottla.core.clock import SystemClock
 from ottla.record.batch import iter_headers, iter_records
 from storage import marks
 from storage.config import LogConfig
-from storage.inspection.directory_check import check_places
+from storage.inspection.directory_check import check_directories
 from storage.inspection.log_check import CheckOptions
-from storage.inspection.places import find_places
 from storage.inspection.report import LogReport
+from storage.inspection.selection import select_logs
 from storage.log import Log
 from storage.manager import LogManager
 from storage.vfs import OsVfs
@@ -143,8 +143,8 @@ def read(log: Log, *, committed: bool = False) -> list[Read]:
 
 def verified(*folders: Path) -> list[LogReport]:
     vfs = OsVfs()
-    places = find_places(vfs, [str(folder) for folder in folders])
-    return [log for r in check_places(vfs, places, CheckOptions(deep=True)) for log in r.logs]
+    places = select_logs(vfs, [str(folder) for folder in folders])
+    return [log for r in check_directories(vfs, places, CheckOptions(deep=True)) for log in r.logs]
 
 
 @pytest.mark.parametrize("topic", TOPICS)

@@ -19,10 +19,10 @@ from hypothesis.stateful import (
 from ottla.core.errors import ProtocolError
 from ottla.record.compression import Compression
 from storage.checkpoints import Checkpoints, CheckpointStore
-from storage.inspection.directory_check import check_places
+from storage.inspection.directory_check import check_directories
 from storage.inspection.log_check import CheckOptions
-from storage.inspection.places import find_places
 from storage.inspection.report import Findings, LogReport, Severity
+from storage.inspection.selection import select_logs
 from storage.manager import LogManager
 from storage.vfs import OpenMode, read_file
 from tests.property.compaction_machine import CONFIG, CompactionMachine
@@ -62,9 +62,9 @@ def looked_at(vfs: MemoryVfs, store: CheckpointStore) -> list[LogReport]:
     reader = ReadOnlyVfs(vfs)
     if not reader.exists("/data/meta.properties"):
         return []
-    (report,) = check_places(
+    (report,) = check_directories(
         reader,
-        find_places(reader, ["/data"]),
+        select_logs(reader, ["/data"]),
         CheckOptions(deep=True),
         open_store=lambda _: Checkpoints(store),
     )

@@ -32,7 +32,7 @@ def _forget_vote(journal: Journal, term: int, voted_for: int | None) -> None:
 
 
 def _send_before_sync(engine: GuardedSyncObj) -> None:
-    messages, engine._outbox.messages = engine._outbox.messages, []
+    messages, engine._send_buffer.messages = engine._send_buffer.messages, []
     for peer_id, message in messages:
         engine._send(peer_id, message)
 

@@ -2,7 +2,8 @@
 
 loading.py         from the node's file and environment
 check.py           what a node cannot work with, and what is dangerous
-places.py          the same for addresses and folders
+addresses.py       the same for addresses
+folders.py         the same for folders
 exposure.py        who may reach the console and the HTTP API
 memory.py          the defaults that follow from the memory limit
 live.py            the same under what was changed at run time

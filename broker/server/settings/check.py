@@ -14,8 +14,9 @@ from broker.api.security.sasl.issuers import check_tokens
 from broker.common.addresses import ListenerAddress, has_placeholder, is_loopback, is_wildcard
 from broker.common.internal.tls import check_node_tls
 from broker.server.settings import NodeSettings
+from broker.server.settings.addresses import check_addresses
 from broker.server.settings.exposure import exposure_of
-from broker.server.settings.places import check_archive, check_folders, check_places
+from broker.server.settings.folders import check_archive, check_folders
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import uuid_from_text
 from ottla.core.topic_configs import topic_configs_fault
@@ -64,7 +65,7 @@ def _checks(
     yield partial(_validate_internal_listeners, settings, reads_files, tries_grpc)
     yield partial(_validate_http, settings, reads_files)
     yield partial(_check_advertised_internal, settings)
-    yield partial(check_places, settings)
+    yield partial(check_addresses, settings)
     if reads_files:
         yield partial(check_folders, settings.identity)
         yield partial(check_archive, settings)

@@ -15,7 +15,7 @@ from ottla.cli.reassign import ThrottleOption, parse_throttle, run_plan
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
 
 if TYPE_CHECKING:
-    from ottla.cli.cluster_places import Places
+    from ottla.cli.cluster_layout import ClusterLayout
     from ottla.client.admin import Admin
     from ottla.client.model import PartitionDescription
     from ottla.core.reassignment.planner import Change
@@ -39,25 +39,25 @@ def list_brokers(bootstrap: BootstrapOption = None, json_output: JsonOption = Fa
 
       ottla broker list
     """
-    from ottla.cli.cluster_places import places_of
+    from ottla.cli.cluster_layout import layout_of
     from ottla.client.connection import Address
     from ottla.client.demotion import demoted_brokers
     from ottla.core.units import bytes_text
 
     with common.admin(bootstrap) as admin:
-        places = places_of(admin)
-        demoted = demoted_brokers(admin, places.live_ids)
+        layout = layout_of(admin)
+        demoted = demoted_brokers(admin, layout.live_ids)
         controller_id = admin.describe_cluster().controller_id
     rows = [
         {
             "broker": one.broker_id,
             "address": str(Address(one.host, one.port)),
             "rack": one.rack,
-            **_counts(places, one.broker_id),
+            **_counts(layout, one.broker_id),
             "demoted": one.broker_id in demoted,
-            "drained": one.broker_id in places.drained,
+            "drained": one.broker_id in layout.drained,
         }
-        for one in places.brokers
+        for one in layout.brokers
     ]
     if json_output:
         print_json(rows)
@@ -79,7 +79,7 @@ def list_brokers(bootstrap: BootstrapOption = None, json_output: JsonOption = Fa
     )
     for broker_id in sorted(demoted):
         suggest(_demoted_note(broker_id))
-    for broker_id in sorted(places.drained):
+    for broker_id in sorted(layout.drained):
         suggest(f"Broker {broker_id} is drained; 'ottla broker fill {broker_id}' ends that.")
     if controller_id is not None:
         say(f"Administration requests go to broker {controller_id}.")
@@ -89,13 +89,13 @@ def _demoted_note(broker_id: int) -> str:
     return f"Broker {broker_id} is demoted; 'ottla broker promote {broker_id}' ends that."
 
 
-def _counts(places: Places, broker_id: int) -> dict[str, Any]:
-    partitions = [partition for topic in places.topics for partition in topic.partitions]
+def _counts(layout: ClusterLayout, broker_id: int) -> dict[str, Any]:
+    partitions = [partition for topic in layout.topics for partition in topic.partitions]
     return {
         "replicas": sum(broker_id in partition.replicas for partition in partitions),
         "in_sync": sum(broker_id in partition.isr for partition in partitions),
         "leads": sum(partition.leader_id == broker_id for partition in partitions),
-        "bytes": sum(places.sizes.get(broker_id, {}).values()),
+        "bytes": sum(layout.sizes.get(broker_id, {}).values()),
     }
 
 
@@ -109,13 +109,13 @@ def describe(
 
       ottla broker describe 2
     """
-    from ottla.cli.cluster_places import places_of
+    from ottla.cli.cluster_layout import layout_of
     from ottla.client.demotion import demoted_brokers
     from ottla.core.units import bytes_text
 
     with common.admin(bootstrap) as admin:
-        places = places_of(admin)
-        (one,) = places.planned_for([broker_id])
+        layout = layout_of(admin)
+        (one,) = layout.planned_for([broker_id])
         directories = admin.describe_log_directories([broker_id])[broker_id]
         is_demoted = bool(demoted_brokers(admin, [broker_id]))
     partitions: list[dict[str, Any]] = [
@@ -124,9 +124,9 @@ def describe(
             "partition": partition.index,
             "leads": partition.leader_id == broker_id,
             "in_sync": broker_id in partition.isr,
-            "bytes": places.sizes.get(broker_id, {}).get((topic.name, partition.index), 0),
+            "bytes": layout.sizes.get(broker_id, {}).get((topic.name, partition.index), 0),
         }
-        for topic in places.topics
+        for topic in layout.topics
         for partition in topic.partitions
         if broker_id in partition.replicas
     ]
@@ -352,24 +352,24 @@ def _move(
     json_output: bool,
 ) -> None:
     """Drain or fill a broker. This includes its moves that have begun already."""
-    from ottla.cli.cluster_places import places_of
+    from ottla.cli.cluster_layout import layout_of
     from ottla.cli.reassign import plan_json, show_plan
 
     parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        places = places_of(admin)
-        changes = _plan(places, broker_id, is_drain=is_drain)
-        if not dry_run and is_drain != (broker_id in places.drained):
+        layout = layout_of(admin)
+        changes = _plan(layout, broker_id, is_drain=is_drain)
+        if not dry_run and is_drain != (broker_id in layout.drained):
             _set_drained(admin, broker_id, drained=is_drain)
-            before, places = places, places_of(admin)
-            if (places.topics, places.ongoing) != (before.topics, before.ongoing):
-                changes = _plan(places, broker_id, is_drain=is_drain)
+            before, layout = layout, layout_of(admin)
+            if (layout.topics, layout.ongoing) != (before.topics, before.ongoing):
+                changes = _plan(layout, broker_id, is_drain=is_drain)
     if json_output and dry_run:
         print_json(plan_json(changes))
         return
     targets = {
         key: one.target
-        for key, one in places.ongoing.items()
+        for key, one in layout.ongoing.items()
         if broker_id in (one.removing if is_drain else one.adding)
     }
     if not json_output and targets:
@@ -381,14 +381,14 @@ def _move(
         run_plan(targets, throttle, bootstrap, json_output=json_output)
 
 
-def _plan(places: Places, broker_id: int, *, is_drain: bool) -> list[Change]:
-    from ottla.cli.cluster_places import plan_for
+def _plan(layout: ClusterLayout, broker_id: int, *, is_drain: bool) -> list[Change]:
+    from ottla.cli.cluster_layout import plan_for
     from ottla.core.reassignment.planner import Wishes
 
-    live, own = frozenset(places.live_ids), frozenset({broker_id})
+    live, own = frozenset(layout.live_ids), frozenset({broker_id})
     if is_drain:
-        return plan_for(places, (), live - own, Wishes(keep=True))
-    return plan_for(replace(places, drained=places.drained - own), (), live | own, Wishes(fill=own))
+        return plan_for(layout, (), live - own, Wishes(keep=True))
+    return plan_for(replace(layout, drained=layout.drained - own), (), live | own, Wishes(fill=own))
 
 
 def _set_drained(admin: Admin, broker_id: int, *, drained: bool) -> None:

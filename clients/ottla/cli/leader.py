@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from ottla.cli import common
-from ottla.cli.cluster_places import sizes_of
+from ottla.cli.cluster_layout import sizes_of
 from ottla.cli.common import BootstrapOption, JsonOption
 from ottla.cli.output import print_json, print_table, say
 from ottla.cli.reassign import TopicsOption

@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
-from ottla.cli.cluster_places import latest_sizes
+from ottla.cli.cluster_layout import latest_sizes
 from ottla.cli.move_throttle import MoveThrottle
 from ottla.cli.output import say
 from ottla.cli.progress import LINE_EVERY_SECONDS as LINE_EVERY_SECONDS

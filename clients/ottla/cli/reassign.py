@@ -95,18 +95,18 @@ def plan(
 
       ottla reassign plan --drain 3 --out plan.json
     """
-    from ottla.cli.cluster_places import parse_ids, places_of, plan_for
+    from ottla.cli.cluster_layout import layout_of, parse_ids, plan_for
     from ottla.core.reassignment.plan_file import plan_text
     from ottla.core.reassignment.planner import Wishes
 
     named = None if brokers is None else parse_ids(brokers, "--brokers")
     with common.admin(bootstrap) as admin:
-        places = places_of(admin)
+        layout = layout_of(admin)
     if named is not None:
-        places = replace(places, drained=frozenset())
-    ids = (frozenset(places.live_ids) if named is None else named) - {*(drain or ())}
+        layout = replace(layout, drained=frozenset())
+    ids = (frozenset(layout.live_ids) if named is None else named) - {*(drain or ())}
     wishes = Wishes(replication_factor, keep=bool(drain))
-    changes = plan_for(places, topics or (), ids, wishes)
+    changes = plan_for(layout, topics or (), ids, wishes)
     if out is not None:
         targets = {(change.topic, change.index): change.after for change in changes}
         out.write_text(plan_text(targets), encoding="utf-8")
@@ -146,13 +146,13 @@ def apply(
     if execute:
         run_plan(targets, throttle, bootstrap, json_output=json_output)
         return
-    from ottla.cli.cluster_places import places_of
+    from ottla.cli.cluster_layout import layout_of
     from ottla.core.reassignment.planner import changes_to
 
     parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
-        places = places_of(admin)
-    changes = changes_to(places.partitions({topic for topic, _ in targets}), targets)
+        layout = layout_of(admin)
+    changes = changes_to(layout.partitions({topic for topic, _ in targets}), targets)
     if json_output:
         print_json(plan_json(changes))
     else:
@@ -200,7 +200,7 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
 
       ottla reassign status
     """
-    from ottla.cli.cluster_places import sizes_of
+    from ottla.cli.cluster_layout import sizes_of
     from ottla.core.reassignment.progress import Copying, copied
     from ottla.core.units import bytes_text
 

@@ -13,7 +13,7 @@ from confluent_kafka import Consumer, KafkaException, Producer
 
 from ottla.app import App
 from ottla.app.connection import Connection
-from ottla.app.engine.outbox import COMMIT_SECONDS
+from ottla.app.engine.commit_buffer import COMMIT_SECONDS
 from tests.benchmark.listener.work import INPUT, MODELS, Job, OrderModel, handler
 
 

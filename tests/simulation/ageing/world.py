@@ -16,10 +16,10 @@ from broker.replication.partition import Partition
 from ottla.core.errors import ProtocolError
 from storage import names
 from storage.checkpoints import Checkpoints
-from storage.inspection.directory_check import check_places
+from storage.inspection.directory_check import check_directories
 from storage.inspection.log_check import CheckOptions
-from storage.inspection.places import find_places
 from storage.inspection.report import Severity
+from storage.inspection.selection import select_logs
 from tests.simulation.ageing.archive_oracle import AgeingArchiveOracle
 from tests.simulation.ageing.audit import Audit
 from tests.simulation.ageing.clocks import WrongClocks
@@ -210,8 +210,8 @@ class AgeingWorld(ArchiveWorld, ShareWorld):
             return "the scrub does not end"
         if damaged := self.damaged(key, node.broker_id):
             return f"the offsets {damaged} are damaged: {node.repair.ranges()}"
-        places, store = find_places(node.disk, [self.folder(key)]), Checkpoints(node.disk.store)
-        (report,) = check_places(node.disk, places, CheckOptions(), open_store=lambda _: store)
+        places, store = select_logs(node.disk, [self.folder(key)]), Checkpoints(node.disk.store)
+        (report,) = check_directories(node.disk, places, CheckOptions(), open_store=lambda _: store)
         errors = [one for one in report.logs[0].findings.kept if one.severity is Severity.ERROR]
         return f"ottla log verify finds {errors}" if errors else None
 

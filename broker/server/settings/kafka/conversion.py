@@ -15,12 +15,12 @@ from broker.common.settings.loading import load, read_with_unit, unwrapped
 from broker.common.settings.toml_text import assignment
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import all_faults
+from broker.server.settings.folders import name_fault
 from broker.server.settings.kafka.draft import Draft
 from broker.server.settings.kafka.listeners import convert_listeners
 from broker.server.settings.kafka.quorum import convert_quorum
 from broker.server.settings.kafka.security import convert_security
 from broker.server.settings.kafka.variables import ONE_BROKER
-from broker.server.settings.places import name_fault
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, uuid_text
 from ottla.core.redaction import without_secrets

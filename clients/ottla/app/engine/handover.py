@@ -10,7 +10,7 @@ group. So a member must not delay its release of a partition for long. Instead i
 4. The next owner continues at that bookmark. It also continues if the holder has left the group,
    because the coordinator then refuses the holder's commits.
 
-This file has the next owner's part. `Session` and `Outbox` have the holder's.
+This file has the next owner's part. `Session` and `CommitBuffer` have the holder's.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""One membership of a listener in its group: connects member, scheduler, workers and outbox.
+"""One membership of a listener in its group: connects member, scheduler, workers and buffer.
 
 A session does not recover. If it loses its partitions or cannot know what was committed, it ends,
 and everything that it has not committed is discarded.
@@ -17,9 +17,9 @@ from confluent_kafka import Message
 
 from ottla.app.calls import Caller
 from ottla.app.engine.bookmark import Bookmark
+from ottla.app.engine.commit_buffer import CommitBuffer
 from ottla.app.engine.member import Member
 from ottla.app.engine.origin import Origin
-from ottla.app.engine.outbox import Outbox
 from ottla.app.engine.partition_queue import Partition
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.engine.workers import Workers
@@ -53,9 +53,9 @@ class Session:
         self._services = services
         self._scheduler: Scheduler[Message] = Scheduler()
         self._writer = Writer(listener, services, transactional_id)
-        self._outbox = Outbox(self._writer, self._scheduler, listener.exactly_once)
+        self._buffer = CommitBuffer(self._writer, self._scheduler, listener.exactly_once)
         self._workers = Workers(
-            listener, services, caller, self._scheduler, self._outbox, self._on_progress
+            listener, services, caller, self._scheduler, self._buffer, self._on_progress
         )
         self._member: Member | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -82,14 +82,14 @@ class Session:
                 f"the handover of {_names(held)} has waited over {HANDOVER_SECONDS:g} s for a call "
                 "in the previous owner"
             )
-        if self._outbox.writing_seconds < STUCK_SECONDS:
+        if self._buffer.writing_seconds < STUCK_SECONDS:
             return None
         return self._writer.trouble or "the cluster does not acknowledge records or offsets"
 
     async def open(self, origin: Origin) -> None:
-        await self._outbox.open()
+        await self._buffer.open()
         self._member = Member(self._services.connection, self._listener, origin, self)
-        self._spawn(self._outbox.run(self._member, self._workers.wake))
+        self._spawn(self._buffer.run(self._member, self._workers.wake))
         self._spawn(self._tick())
         for _ in range(self._listener.workers):
             self._spawn(self._workers.work())
@@ -109,7 +109,7 @@ class Session:
         if self._member is None or self.failure.done():
             return False
         self._end_holds()
-        commit = self._spawn(self._outbox.commit())
+        commit = self._spawn(self._buffer.commit())
         seconds = max(deadline - asyncio.get_running_loop().time(), _CLOSE_SECONDS)
         ends: list[asyncio.Future[Any]] = [commit, self.failure]
         await asyncio.wait(ends, timeout=seconds, return_when="FIRST_COMPLETED")
@@ -124,7 +124,7 @@ class Session:
         for task in self._tasks:
             task.cancel()
         self._workers.close()
-        ends = [*self._tasks, self._outbox.close()]
+        ends = [*self._tasks, self._buffer.close()]
         if self._member is not None:
             self._member.close()
             ends.append(asyncio.wrap_future(self._member.closed))
@@ -168,20 +168,20 @@ class Session:
                 await self._workers.finish_revoked()
         for queue in self._workers.busy_queues():
             if queue.partition in partitions:
-                self._outbox.hold(queue)
+                self._buffer.hold(queue)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(STUCK_SECONDS):
-                await self._outbox.commit()
+                await self._buffer.commit()
             return release()
         raise OttlaError("the commit before a rebalance timed out")
 
     def _end_holds(self) -> None:
-        if self._member is None or not self._outbox.held:
+        if self._member is None or not self._buffer.held:
             return
         busy = self._workers.busy_queues()
-        for queue, since in list(self._outbox.held.items()):
+        for queue, since in list(self._buffer.held.items()):
             if queue not in busy:
-                self._outbox.end_hold(queue)
+                self._buffer.end_hold(queue)
             elif time.monotonic() - since > self._member.hold_seconds_max:
                 reason = f"a call has delayed the handover of {_names([queue.partition])}"
                 self.on_failure(OttlaError(f"{reason} for max.poll.interval.ms"))

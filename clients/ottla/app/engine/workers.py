@@ -21,7 +21,7 @@ from confluent_kafka import Message
 from ottla.app.admission import Admission
 from ottla.app.calls import RUN_SECONDS, Caller, Work
 from ottla.app.codecs import SchemaPending
-from ottla.app.engine.outbox import Outbox
+from ottla.app.engine.commit_buffer import CommitBuffer
 from ottla.app.engine.partition_queue import PartitionQueue, Run
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.engine.triage import Triage
@@ -52,7 +52,7 @@ class Workers:
         services: Services,
         caller: Caller,
         scheduler: Scheduler[Message],
-        outbox: Outbox,
+        buffer: CommitBuffer,
         on_progress: Callable[[int], None],
     ) -> None:
         self.hanging: str | None = None
@@ -61,7 +61,7 @@ class Workers:
         self._services = services
         self._caller = caller
         self._scheduler = scheduler
-        self._outbox = outbox
+        self._buffer = buffer
         self._on_progress = on_progress
         self._threads = (
             None if listener.is_async else ThreadPoolExecutor(listener.workers, "ottla-worker")
@@ -159,7 +159,7 @@ class Workers:
             asyncio.get_running_loop().call_soon(self._next_turn)
         elif now > self._turn_ends_at:
             return None
-        if not self._outbox.has_capacity:
+        if not self._buffer.has_capacity:
             return None
         if self._is_computing and self._active:
             newest = next(reversed(self._active.values()))
@@ -196,14 +196,14 @@ class Workers:
         started = self._withdraw(run, work)
         if started:
             outputs = work.outputs.take_before(run.records[started - 1])
-            self._outbox.add_answers(outputs, run.records[:started])
+            self._buffer.add_answers(outputs, run.records[:started])
             work.settled = started - 1
         self._scheduler.settle(run, work.settled, min(started, 1))
 
     def _end(self, run: Run[Message], work: Work) -> None:
         started, now = self._withdraw(run, work), time.monotonic()
         failed = 0 if work.error is None else started if self._listener.batch else 1
-        self._outbox.add_answers(work.outputs, run.records)
+        self._buffer.add_answers(work.outputs, run.records)
         self._scheduler.settle(run, started - failed, failed)
         if handled := work.settled + started - failed:
             self._resize(handled + failed, work.seconds)
@@ -225,7 +225,7 @@ class Workers:
     def _report(self, message: Message, error: BaseException, delay: float | None) -> None:
         report_failure(self._listener, self._services, message, error, delay)
         if delay is None:
-            self._outbox.add_dead_letter(dead_letter(self._listener, message, error))
+            self._buffer.add_dead_letter(dead_letter(self._listener, message, error))
 
     def _resize(self, records: int, seconds: float) -> None:
         if self._listener.batch is not None:

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from broker.server.settings.places import refuse_kafka_data
+from broker.server.settings.folders import refuse_kafka_data
 from ottla.core.errors import ConfigError
 from ottla.core.operating_system import mount_of
 

@@ -97,11 +97,11 @@ def test_no_promise_while_a_leader_is_heard(clock: Clock) -> None:
         "voters_index": 0,
     }
     asked.receive(voters[1].voter_id, request)
-    assert asked._outbox.messages[-1][1]["granted"] is False
+    assert asked._send_buffer.messages[-1][1]["granted"] is False
     simulation.isolate(voters[0].voter_id)
     clock.seconds += 0.4
     asked.receive(voters[1].voter_id, request)
-    assert asked._outbox.messages[-1][1]["granted"] is True
+    assert asked._send_buffer.messages[-1][1]["granted"] is True
 
 
 def test_no_promise_for_a_shorter_log(clock: Clock) -> None:
@@ -122,7 +122,7 @@ def test_no_promise_for_a_shorter_log(clock: Clock) -> None:
             "voters_index": 0,
         },
     )
-    assert asked.running._outbox.messages[-1][1]["granted"] is False
+    assert asked.running._send_buffer.messages[-1][1]["granted"] is False
 
 
 def test_a_higher_term_in_a_response_is_adopted(clock: Clock) -> None:

@@ -111,10 +111,10 @@ def test_a_disk_that_is_not_meant_does_not_vote(clock: Clock) -> None:
     }
     voter.receive(1, request)
     assert voter.raftCurrentTerm < 99
-    assert not any(m["type"] == "response_vote" for _, m in voter._outbox.messages)
+    assert not any(m["type"] == "response_vote" for _, m in voter._send_buffer.messages)
     voter.receive(1, request | {"directory_id": simulation.voters[2].directory_id})
     assert voter.raftCurrentTerm == 99
-    assert any(m["type"] == "response_vote" for _, m in voter._outbox.messages)
+    assert any(m["type"] == "response_vote" for _, m in voter._send_buffer.messages)
 
 
 def test_only_a_founder_votes_for_who_knows_no_directory(clock: Clock) -> None:

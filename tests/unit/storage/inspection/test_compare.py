@@ -13,9 +13,9 @@ from storage.inspection.compare import (
     by_topic_id,
     compare_replicas,
 )
-from storage.inspection.directory_check import check_places
+from storage.inspection.directory_check import check_directories
 from storage.inspection.log_check import CheckOptions
-from storage.inspection.places import find_places
+from storage.inspection.selection import select_logs
 from storage.manager import LogManager
 from tests.support.storage.disk import SMALL, TOPIC_ID, Disk, batch, replicated
 from tests.support.storage.read_only_vfs import ReadOnlyVfs
@@ -61,8 +61,8 @@ class Replicas:
 
     def compare(self, group_of: GroupOf = by_topic_id) -> list[Comparison]:
         vfs = ReadOnlyVfs(self.disk.vfs)
-        places = find_places(vfs, list(self.stores))
-        reports = check_places(vfs, places, CheckOptions(), open_store=self.stores.get)
+        selections = select_logs(vfs, list(self.stores))
+        reports = check_directories(vfs, selections, CheckOptions(), open_store=self.stores.get)
         assert not any(log.findings.errors for report in reports for log in report.logs)
         return compare_replicas(vfs, reports, group_of=group_of)
 

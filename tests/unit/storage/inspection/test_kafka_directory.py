@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from storage.inspection.directory_check import check_places
+from storage.inspection.directory_check import check_directories
 from storage.inspection.log_check import CheckOptions
-from storage.inspection.places import find_places
 from storage.inspection.report import DirectoryReport, LogReport
+from storage.inspection.selection import select_logs
 from storage.vfs import OpenMode, read_file
 from tests.support.storage.disk import FOLDER, Disk, fill
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -45,9 +45,9 @@ class Kafka:
 
     def check(self) -> tuple[DirectoryReport, LogReport]:
         vfs = ReadOnlyVfs(self.vfs)
-        (report,) = check_places(
+        (report,) = check_directories(
             vfs,
-            find_places(vfs, ["/kafka"]),
+            select_logs(vfs, ["/kafka"]),
             CheckOptions(deep=True),
             open_store=lambda _: None,
         )

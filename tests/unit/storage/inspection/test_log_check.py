@@ -11,10 +11,10 @@ from crc32c import crc32c
 from ottla.core.identifiers import Uuid
 from ottla.record.build import build_batch
 from storage.checkpoints import Checkpoints, LogCheckpoint, LogKey
-from storage.inspection.directory_check import check_places
+from storage.inspection.directory_check import check_directories
 from storage.inspection.log_check import CheckOptions
-from storage.inspection.places import find_places
 from storage.inspection.report import DirectoryReport, LogReport
+from storage.inspection.selection import select_logs
 from storage.log import Log
 from storage.producers import ProducerState
 from storage.vfs import OpenMode
@@ -38,7 +38,9 @@ def directory_of(
     vfs = ReadOnlyVfs(disk.vfs)
     options = CheckOptions(deep=deep, gaps_allowed=gaps_allowed)
     store = Checkpoints(disk.store) if stored else None
-    (report,) = check_places(vfs, find_places(vfs, ["/data"]), options, open_store=lambda _: store)
+    (report,) = check_directories(
+        vfs, select_logs(vfs, ["/data"]), options, open_store=lambda _: store
+    )
     return report
 
 

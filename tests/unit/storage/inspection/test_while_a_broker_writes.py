@@ -8,9 +8,9 @@ import pytest
 
 from storage.checkpoints import Checkpoints
 from storage.inspection.compare import compare_replicas
-from storage.inspection.directory_check import check_places
+from storage.inspection.directory_check import check_directories
 from storage.inspection.log_check import CheckOptions
-from storage.inspection.places import find_places
+from storage.inspection.selection import select_logs
 from storage.log import Log
 from storage.vfs import OpenMode
 from tests.support.storage.compaction import COMPACTED, compact, keyed
@@ -51,9 +51,9 @@ def test_segments_that_retention_removes_are_not_missed(opened: int) -> None:
     log.flush()
     disk.commit(log)
     vfs = changing(disk, opened, lambda: retention(disk, log))
-    (report,) = check_places(
+    (report,) = check_directories(
         vfs,
-        find_places(vfs, ["/data"]),
+        select_logs(vfs, ["/data"]),
         CheckOptions(),
         open_store=lambda _: Checkpoints(disk.store),
     )
@@ -70,9 +70,9 @@ def test_segments_that_compaction_replaces_are_not_damaged(opened: int) -> None:
     log.flush()
     disk.commit(log)
     vfs = changing(disk, opened, lambda: compact(disk, log))
-    (report,) = check_places(
+    (report,) = check_directories(
         vfs,
-        find_places(vfs, ["/data"]),
+        select_logs(vfs, ["/data"]),
         CheckOptions(deep=True),
         open_store=lambda _: Checkpoints(disk.store),
     )
@@ -91,9 +91,9 @@ def test_replicas_are_compared_from_where_both_still_begin(opened: int) -> None:
         data = copy.open(f"/data/t-0/{name}", OpenMode.READ)
         copy.open(f"/other/t-0/{name}", OpenMode.CREATE).write(data.pread(data.size(), 0))
     reader = ReadOnlyVfs(disk.vfs)
-    reports = check_places(
+    reports = check_directories(
         reader,
-        find_places(reader, ["/data", "/other"]),
+        select_logs(reader, ["/data", "/other"]),
         CheckOptions(),
         open_store=lambda _: None,
     )

@@ -1,4 +1,4 @@
-"""What the outbox of a listener keeps while the writer makes no progress."""
+"""What the buffer of a listener keeps while the writer makes no progress."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ottla.app.calls import Caller
 from ottla.app.codecs import SchemaRegistry
 from ottla.app.connection import Connection
 from ottla.app.engine.bookmark import Bookmark
-from ottla.app.engine.outbox import BATCH_BYTES_MAX, BATCH_SOURCE_BYTES_MAX, Outbox
+from ottla.app.engine.commit_buffer import BATCH_BYTES_MAX, BATCH_SOURCE_BYTES_MAX, CommitBuffer
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.engine.workers import Workers
 from ottla.app.interfaces import Services
@@ -22,21 +22,21 @@ FETCH_RECORDS = 2
 
 
 async def handled_without_a_writer(handler, value, **options):
-    """How many of 1,000 records the handler finishes before the outbox is full."""
+    """How many of 1,000 records the handler finishes before the buffer is full."""
     app = App("a")
     app.listener("t", to="u", **options)(handler)
     listener, counts = app.listeners[0], []
     services = Services(Connection("a", "localhost:1", {}), None, SchemaRegistry())
     scheduler = Scheduler()
     scheduler.assign(("t", 0), Bookmark())
-    outbox = Outbox(None, scheduler, exactly_once=False)
+    buffer = CommitBuffer(None, scheduler, exactly_once=False)
     caller = Caller(listener, services)
-    workers = Workers(listener, services, caller, scheduler, outbox, counts.append)
+    workers = Workers(listener, services, caller, scheduler, buffer, counts.append)
     task = asyncio.create_task(workers.work())
     for first in range(0, 1_000, FETCH_RECORDS):
         offsets = range(first, first + FETCH_RECORDS)
         scheduler.add(("t", 0), [Message(offset=one, value=value) for one in offsets])
-        while outbox.has_capacity and sum(counts) < offsets.stop:
+        while buffer.has_capacity and sum(counts) < offsets.stop:
             assert not task.done()
             workers.wake()
             await asyncio.sleep(0)

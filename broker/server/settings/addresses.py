@@ -1,30 +1,18 @@
-"""Checks the addresses and the folders of a node."""
+"""Checks the addresses of a node."""
 
 from __future__ import annotations
 
-import os
 import socket
 from collections.abc import Iterator
-from itertools import combinations, permutations
+from itertools import combinations
 
-from broker.common.addresses import Address, has_placeholder, ip_address, is_loopback, is_wildcard
-from broker.common.settings.node import IdentitySettings
+from broker.common.addresses import Address, ip_address, is_loopback, is_wildcard
 from broker.server.settings import NodeSettings
 from ottla.core.errors import ConfigError
-from storage.names import STOP_MARK, parse_folder
-
-_KAFKA_FILES = (
-    ".kafka_cleanshutdown",
-    "__cluster_metadata-0",
-    "bootstrap.checkpoint",
-    "recovery-point-offset-checkpoint",
-    "replication-offset-checkpoint",
-)
 
 
-def check_places(settings: NodeSettings) -> list[str]:
-    """Refuse addresses that cannot work together (ConfigError); warnings of what is a slip, most
-    likely."""
+def check_addresses(settings: NodeSettings) -> list[str]:
+    """Return warnings of likely mistakes. ConfigError: the addresses cannot work together."""
     for (first, one), (second, other) in combinations(bound_addresses(settings), 2):
         if one.port == other.port and hosts_overlap(one.host, other.host):
             raise ConfigError(
@@ -32,10 +20,10 @@ def check_places(settings: NodeSettings) -> list[str]:
                 "give each a port of its own"
             )
     voters = settings.addresses.voters()
-    for (first_id, place), (second_id, other_place) in combinations(voters.items(), 2):
-        if place == other_place:
+    for (first_id, one), (second_id, other) in combinations(voters.items(), 2):
+        if one == other:
             raise ConfigError(
-                f"controller.quorum.voters: nodes {first_id} and {second_id} are both at {place}; "
+                f"controller.quorum.voters: nodes {first_id} and {second_id} are both at {one}; "
                 "name the raft.listener of each"
             )
     return [*_undialable(settings), *_own_voter(settings), *_bootstrap(settings)]
@@ -144,101 +132,3 @@ def _bootstrap(settings: NodeSettings) -> Iterator[str]:
             f"not {', '.join(settings.addresses.controller_quorum_bootstrap_servers)}: here it is "
             f"{internal[0]}"
         )
-
-
-# Which folders a node can keep its data in.
-#
-# A folder that exists is never refused for its name: an earlier version may have made it.
-
-
-def check_folders(settings: IdentitySettings) -> list[str]:
-    """Refuse folders that would harm each other or are not what was meant (ConfigError); warnings
-    of folders inside others."""
-    named = [("metadata.log.dir", settings.metadata_log_dir)] if settings.is_controller else []
-    if settings.is_broker:
-        named += [("log.dirs", folder) for folder in settings.log_dirs]
-    for name, folder in named:
-        fault = name_fault(folder)
-        if fault is not None and not os.path.lexists(folder):
-            raise ConfigError(f"{name}: '{folder}' {fault}")
-        refuse_kafka_data(name, folder)
-    if not settings.is_broker:
-        return []
-    real = [(name, folder, os.path.realpath(folder)) for name, folder in named]
-    for (name, folder, one), (other_name, other, two) in combinations(real, 2):
-        if one == two and name == other_name:
-            raise ConfigError(
-                f"log.dirs names a directory twice: {folder}, {other}; name each disk once"
-            )
-    warnings = []
-    for (name, folder, inner), (other_name, other, outer) in permutations(real, 2):
-        if (
-            other_name != "log.dirs"
-            or inner == outer
-            or os.path.commonpath((inner, outer)) != outer
-        ):
-            continue
-        first = os.path.relpath(inner, outer).split(os.sep)[0]
-        if parse_folder(first) is not None:
-            raise ConfigError(
-                f"{name}: '{folder}' lies in '{other}' of log.dirs, where '{first}' is the folder "
-                "of a topic's partition: the broker would take it away; choose a folder beside it"
-            )
-        warnings.append(
-            f"{name}: '{folder}' lies in '{other}' of log.dirs; give each a folder of its own"
-        )
-    return warnings
-
-
-def refuse_kafka_data(setting: str, folder: str) -> None:
-    """ConfigError if only Apache Kafka has used `folder`. A broker would set its topics aside."""
-
-    def contains(*names: str) -> bool:
-        return any(os.path.exists(os.path.join(folder, name)) for name in names)
-
-    if contains(*_KAFKA_FILES) and not contains(STOP_MARK, "voter.mark"):
-        raise ConfigError(
-            f"{setting}: '{folder}' contains data of Apache Kafka, which Ottla cannot use in "
-            f"place; choose an empty folder, and copy the data with 'ottla restore --from-kafka "
-            f"{folder}'"
-        )
-
-
-def check_archive(settings: NodeSettings) -> list[str]:
-    """The same for an archive in a folder. A missing folder only warns: a broker serves without."""
-    if settings.archive.url is None or not settings.identity.is_broker:
-        return []
-    from storage.archive.urls import parse_url
-
-    folder = parse_url(settings.archive.url)
-    if not isinstance(folder, str):
-        return []
-    fault = name_fault(folder)
-    if fault is not None and not os.path.lexists(folder):
-        raise ConfigError(f"ottla.archive.url: the folder {fault}")
-    archive = os.path.realpath(folder)
-    for own in (*settings.identity.log_dirs, settings.identity.metadata_log_dir):
-        if os.path.commonpath((archive, os.path.realpath(own))) == os.path.realpath(own):
-            raise ConfigError(
-                f"ottla.archive.url: '{folder}' lies in '{own}', and would be lost together with "
-                "the node's data; choose a folder on another disk"
-            )
-    if os.path.isdir(folder):
-        return []
-    return [
-        f"ottla.archive.url: '{folder}' is no folder; mount or create it, or nothing is archived"
-    ]
-
-
-def name_fault(folder: str) -> str | None:
-    """What was meant to become another name before it came here."""
-    if folder[:1] in ("'", '"') or folder[-1:] in ("'", '"'):
-        return "has quotes, which a shell or a compose file has kept; remove them"
-    if folder != folder.strip():
-        return "begins or ends with a blank; remove it"
-    if folder.startswith("~"):
-        home = os.path.expanduser(folder)
-        return f"begins with '~', which only a shell replaces; write {home}"
-    if has_placeholder(folder):
-        return "has a placeholder that was not filled in; write the whole path"
-    return None

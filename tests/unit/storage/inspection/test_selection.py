@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ottla.core.errors import ConfigError
-from storage.inspection.places import LogFolder, Place, find_places
+from storage.inspection.selection import LogFolder, Selection, select_logs
 from storage.vfs import OpenMode
 from tests.support.storage.memory_vfs import MemoryVfs
 
@@ -36,24 +36,24 @@ def vfs() -> MemoryVfs:
 
 def test_a_log_directory_and_its_logs(vfs: MemoryVfs) -> None:
     logs = (LogFolder("/d/t-0", "t", 0), LogFolder("/d/t-1", "t", 1))
-    assert find_places(vfs, ["/d/"]) == [Place("/d", True, logs)]
-    assert find_places(vfs, ["/d", "/d/t-0"]) == [Place("/d", True, logs)]
-    assert find_places(vfs, ["/d/t-0", "/d/t-0", "/d/t-1"]) == [Place("/d", False, logs)]
-    assert find_places(vfs, ["/d/t-0", "/d"]) == [Place("/d", True, logs)]
+    assert select_logs(vfs, ["/d/"]) == [Selection("/d", True, logs)]
+    assert select_logs(vfs, ["/d", "/d/t-0"]) == [Selection("/d", True, logs)]
+    assert select_logs(vfs, ["/d/t-0", "/d/t-0", "/d/t-1"]) == [Selection("/d", False, logs)]
+    assert select_logs(vfs, ["/d/t-0", "/d"]) == [Selection("/d", True, logs)]
 
 
 def test_a_log_whose_folder_has_another_name(vfs: MemoryVfs) -> None:
-    assert find_places(vfs, ["/copy"]) == [Place("/", False, (LogFolder("/copy", "", 0),))]
+    assert select_logs(vfs, ["/copy"]) == [Selection("/", False, (LogFolder("/copy", "", 0),))]
 
 
 @pytest.mark.parametrize("path", ["/other", "/gone", "/d/meta.properties"])
 def test_what_is_neither_is_refused_in_a_sentence(vfs: MemoryVfs, path: str) -> None:
     with pytest.raises(ConfigError, match=path):
-        find_places(vfs, [path])
+        select_logs(vfs, [path])
 
 
 def test_a_log_directory_that_was_missed_by_a_folder_is_named(vfs: MemoryVfs) -> None:
     vfs.mkdirs("/node/log")
     vfs.open("/node/log/meta.properties", OpenMode.CREATE)
     with pytest.raises(ConfigError, match="; /node/log is a log directory"):
-        find_places(vfs, ["/node"])
+        select_logs(vfs, ["/node"])

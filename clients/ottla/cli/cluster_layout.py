@@ -27,7 +27,7 @@ FREE_SHARE_MAX: Final = 0.9
 
 
 @dataclass(frozen=True, slots=True)
-class Places:
+class ClusterLayout:
     """The current state of a cluster: live brokers, topics, sizes of logs."""
 
     brokers: tuple[BrokerDescription, ...]
@@ -88,7 +88,7 @@ class Places:
         return tuple(broker.broker_id for broker in self.brokers)
 
 
-def places_of(admin: Admin) -> Places:
+def layout_of(admin: Admin) -> ClusterLayout:
     """Request the current state from the cluster."""
     from ottla.client.demotion import brokers_with_flag
     from ottla.core.broker_configs import DRAINED
@@ -105,7 +105,7 @@ def places_of(admin: Admin) -> Places:
         for broker_id, found in directories.items()
         if all(one.error or one.usable_bytes >= 0 for one in found)
     }
-    return Places(
+    return ClusterLayout(
         live,
         topics,
         _sizes(directories),
@@ -146,7 +146,7 @@ def latest_sizes(
 
 
 def plan_for(
-    places: Places, topics: Collection[str], ids: Collection[int], wishes: Wishes
+    places: ClusterLayout, topics: Collection[str], ids: Collection[int], wishes: Wishes
 ) -> list[Change]:
     """The plan that puts the partitions of these topics (or all) on these brokers."""
     from ottla.core.reassignment.planner import plan

@@ -9,7 +9,7 @@ from controller.quorum.messages import Message
 from ottla.core.identifiers import NIL_UUID
 
 
-class Outbox(library.Transport):  # type: ignore[misc]
+class SendBuffer(library.Transport):  # type: ignore[misc]
     """Adds to each vote request the directory id of the voter that it addresses (KIP-853)."""
 
     def __init__(self, members: Members) -> None:

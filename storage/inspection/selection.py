@@ -21,7 +21,7 @@ class LogFolder:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Selection:
     """A log directory and those of its logs to inspect. `whole` means all of them, and itself."""
 
     directory: str
@@ -29,34 +29,36 @@ class Place:
     logs: tuple[LogFolder, ...]
 
 
-def find_places(vfs: Vfs, paths: Sequence[str]) -> list[Place]:
+def select_logs(vfs: Vfs, paths: Sequence[str]) -> list[Selection]:
     """Find the logs at `paths`, and group single logs by their directory.
 
     Raises ConfigError if nothing there belongs to a log, and OSError if the disk fails.
     """
-    places: dict[str, Place] = {}
+    selections: dict[str, Selection] = {}
     for path in dict.fromkeys(os.path.normpath(path) for path in paths):
         if not vfs.is_dir(path):
             raise ConfigError(f"{path} is not a folder")
         found = vfs.listdir(path)
         if _is_log(found):
             directory = os.path.dirname(path)
-            known = places.get(directory, Place(directory, False, ()))
+            known = selections.get(directory, Selection(directory, False, ()))
             if not known.whole:
-                places[directory] = Place(directory, False, (*known.logs, _log_folder(path)))
+                selections[directory] = Selection(
+                    directory, False, (*known.logs, _log_folder(path))
+                )
         elif _is_directory(vfs, path, found):
             logs = [
                 LogFolder(os.path.join(path, name), *parsed)
                 for name in found
                 if (parsed := names.parse_folder(name)) and vfs.is_dir(os.path.join(path, name))
             ]
-            places[path] = Place(path, True, tuple(logs))
+            selections[path] = Selection(path, True, tuple(logs))
         else:
             raise ConfigError(
                 f"{path} is neither a log directory nor the folder of a partition"
                 + _hint(vfs, path, found)
             )
-    return list(places.values())
+    return list(selections.values())
 
 
 def _is_log(found: Sequence[str]) -> bool:

@@ -1,6 +1,6 @@
 """Collects the outputs of finished records, and passes them to the writer in commit batches.
 
-A record's outputs enter the outbox in the same step of the loop in which the scheduler learns that
+A record's outputs enter the buffer in the same step of the loop in which the scheduler learns that
 the record is finished. So the bookmarks of a commit batch cover exactly the outputs up to that
 batch.
 """
@@ -38,7 +38,7 @@ work."""
 _NOTICE_SECONDS: Final = 0.5
 
 
-class Outbox:
+class CommitBuffer:
     """One commit batch is being written while the next one fills."""
 
     def __init__(self, writer: Writer, scheduler: Scheduler[Message], exactly_once: bool) -> None:
@@ -142,8 +142,3 @@ class Outbox:
         for partition in bookmarks.keys() & {queue.partition for queue in self.held}:
             bookmarks[partition] = replace(bookmarks[partition], holder=member.holder_name)
         return bookmarks
-
-
-# Their names in 0.2.0.
-WAVE_RECORDS_MAX, WAVE_BYTES_MAX = BATCH_RECORDS_MAX, BATCH_BYTES_MAX
-WAVE_SOURCE_BYTES_MAX = BATCH_SOURCE_BYTES_MAX

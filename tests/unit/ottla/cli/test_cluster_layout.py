@@ -5,7 +5,7 @@ from typing import Any, cast
 import pytest
 import typer
 
-from ottla.cli.cluster_places import latest_sizes, parse_ids, places_of, plan_for
+from ottla.cli.cluster_layout import latest_sizes, layout_of, parse_ids, plan_for
 from ottla.core.errors import ConfigError
 from ottla.core.reassignment.planner import Wishes
 from tests.support.client.moving_cluster import MovingCluster
@@ -17,21 +17,21 @@ def test_places_are_of_live_brokers_and_all_topics() -> None:
     cluster.add("__consumer_offsets", 0, (2, 3), 5)
     cluster.sizes[1]["t", 0] = 30  # it lags
     cluster.dead.add(4)
-    places = places_of(cast(Any, cluster))
-    assert places.live_ids == (1, 2, 3)
-    found = {(one.topic, one.index): one for one in places.partitions()}
+    layout = layout_of(cast(Any, cluster))
+    assert layout.live_ids == (1, 2, 3)
+    found = {(one.topic, one.index): one for one in layout.partitions()}
     assert found["t", 0].size_bytes == 70
     assert found["__consumer_offsets", 0].replicas == (2, 3)
-    assert [one.topic for one in places.partitions(["t"])] == ["t"]
-    assert [(one.broker_id, one.rack) for one in places.planned_for([3, 1])] == [
+    assert [one.topic for one in layout.partitions(["t"])] == ["t"]
+    assert [(one.broker_id, one.rack) for one in layout.planned_for([3, 1])] == [
         (1, "rack-1"),
         (3, "rack-3"),
     ]
     with pytest.raises(ConfigError, match="no topic 'x'"):
-        places.partitions(["t", "x"])
+        layout.partitions(["t", "x"])
     with pytest.raises(ConfigError, match="broker 4 is not live"):
-        places.planned_for([1, 4])
-    (change,) = plan_for(places, ["t"], [2, 3], Wishes())
+        layout.planned_for([1, 4])
+    (change,) = plan_for(layout, ["t"], [2, 3], Wishes())
     assert (change.before, {*change.after}) == ((1, 2), {2, 3})
 
 
