@@ -34,7 +34,7 @@ from storage.segment import Segment
 from storage.vfs import OpenMode, waiting_for_disk
 
 if TYPE_CHECKING:
-    from storage.log import Log
+    from storage.local_log import LocalLog
 
 __all__ = ["Damage", "LogDamage", "NotRepaired"]
 
@@ -65,7 +65,7 @@ class NotRepaired(NotDownloaded):
 class LogDamage:
     """What one log knows about its damage. `files` are the names of the empty files."""
 
-    def __init__(self, log: Log, clock: Clock, files: Iterable[str]) -> None:
+    def __init__(self, log: LocalLog, clock: Clock, files: Iterable[str]) -> None:
         self.ranges: list[Damage] = []
         """Ascending."""
         self.on_change: Callable[[], object] = lambda: None
@@ -77,7 +77,7 @@ class LogDamage:
         self.reported: dict[tuple[int, int], None] = {}
         """(base offset, end offset) of failed reads that are not examined yet."""
         self.loop: asyncio.AbstractEventLoop | None = None
-        self._log: Log | None = log
+        self._log: LocalLog | None = log
         self._name = f"{log.topic}-{log.partition}"
         self.clock = clock
         self._files = frozenset(files)
@@ -238,7 +238,7 @@ class LogDamage:
             for one in self.unreplayed
         )
 
-    def _save(self, log: Log, run: Callable[[Callable[[], None]], object]) -> None:
+    def _save(self, log: LocalLog, run: Callable[[Callable[[], None]], object]) -> None:
         wanted = {_file_of(one) for one in self.ranges[:REMEMBERED_MAX]}
         if self.replay_offset is not None:
             wanted.add(names.segment_name(self.replay_offset) + names.REPLAY_SUFFIX)

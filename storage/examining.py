@@ -22,7 +22,7 @@ from storage.segment import Segment
 from storage.vfs import VfsFile
 
 if TYPE_CHECKING:
-    from storage.log import Log
+    from storage.local_log import LocalLog
 
 Reopen: TypeAlias = Callable[[VfsFile], VfsFile]
 
@@ -39,7 +39,7 @@ class _Piece:
     """The offsets of the abort markers whose records are in the piece too."""
 
 
-async def examine(log: Log, offset: int, end_offset: int) -> None:
+async def examine(log: LocalLog, offset: int, end_offset: int) -> None:
     """Mark the damage in [`offset`, `end_offset`)."""
     while (offset := max(offset, log.segment_at(offset).base_offset)) < min(
         end_offset, log.log_end_offset
@@ -52,7 +52,7 @@ async def examine(log: Log, offset: int, end_offset: int) -> None:
             offset = piece.next_offset
 
 
-async def examine_look_up(log: Log, segment: Segment, changes: int, offset: int) -> None:
+async def examine_look_up(log: LocalLog, segment: Segment, changes: int, offset: int) -> None:
     """If the batches near `offset` are intact, the indexes have misled the look-up."""
     if segment.is_unchanged(changes):
         await examine(log, offset, offset + 1)
@@ -61,7 +61,7 @@ async def examine_look_up(log: Log, segment: Segment, changes: int, offset: int)
         await rebuild_indexes(log, segment)
 
 
-async def rebuild_indexes(log: Log, segment: Segment) -> None:
+async def rebuild_indexes(log: LocalLog, segment: Segment) -> None:
     """Make the offset index and the time index again. The segment gets no more appends."""
     while not segment.removed:
         log.seal(segment)
@@ -76,7 +76,7 @@ async def rebuild_indexes(log: Log, segment: Segment) -> None:
 
 
 async def check_piece(
-    log: Log,
+    log: LocalLog,
     offset: int,
     bytes_max: int,
     reopen: Reopen | None = None,
@@ -116,7 +116,9 @@ async def check_piece(
     return piece.next_offset, piece.size
 
 
-async def _check_transactions(log: Log, segment: Segment, piece: _Piece, reopen: Reopen) -> None:
+async def _check_transactions(
+    log: LocalLog, segment: Segment, piece: _Piece, reopen: Reopen
+) -> None:
     index, changes = segment.transactions, segment.changes
     is_intact = await log.damage.in_thread(partial(index.is_file_intact, reopen))
     if not segment.is_unchanged(changes):
@@ -134,7 +136,7 @@ async def _check_transactions(log: Log, segment: Segment, piece: _Piece, reopen:
         log.damage.rebuild_transactions(segment)
 
 
-def _note(log: Log, segment: Segment, changes: int, piece: _Piece) -> bool:
+def _note(log: LocalLog, segment: Segment, changes: int, piece: _Piece) -> bool:
     log.check_readable()
     log.close_surplus_files()
     if not segment.is_unchanged(changes):

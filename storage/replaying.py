@@ -18,7 +18,7 @@ from storage.segment import Segment
 from storage.transaction_index import AbortedTransaction
 
 if TYPE_CHECKING:
-    from storage.log import Log
+    from storage.local_log import LocalLog
 
 logger = logging.getLogger(__name__)
 
@@ -77,7 +77,7 @@ class Replayer:
         if self.offset < segment.next_offset:
             segment.add_damage(self._read(segment, segment.batches(), segment.next_offset))
 
-    async def advance(self, log: Log, end_offset: int) -> bool:
+    async def advance(self, log: LocalLog, end_offset: int) -> bool:
         """Apply the batches below `end_offset` in a thread. False if they changed meanwhile."""
         rewrites = log.rewrites
         while self.offset < end_offset:
@@ -113,7 +113,7 @@ class Replayer:
         return found
 
 
-async def replay(log: Log) -> None:
+async def replay(log: LocalLog) -> None:
     """Derive again what is provisional, after an unreplayed range has changed."""
     damage = log.damage
     while (offset := damage.replay_offset) is not None:
@@ -138,13 +138,13 @@ async def replay(log: Log) -> None:
         return
 
 
-def _save(log: Log) -> None:
+def _save(log: LocalLog) -> None:
     for segment in log.segments:
         segment.transactions.save()
     log.vfs.fsync_dir(log.folder)
 
 
-async def _catch_up(log: Log, replayer: Replayer) -> bool:
+async def _catch_up(log: LocalLog, replayer: Replayer) -> bool:
     """Reach the end of a log that grows. The last batches are read without a pause."""
     for _ in range(_CATCH_UPS_MAX):
         appended_bytes = log.writes.appended_bytes
@@ -157,7 +157,7 @@ async def _catch_up(log: Log, replayer: Replayer) -> bool:
     return True
 
 
-def to_rebuild_at_start(log: Log) -> list[Segment]:
+def to_rebuild_at_start(log: LocalLog) -> list[Segment]:
     is_small = log.size_bytes <= SMALL_LOG_BYTES
     return [
         segment
@@ -166,7 +166,7 @@ def to_rebuild_at_start(log: Log) -> list[Segment]:
     ]
 
 
-async def rebuild_transactions(log: Log, segment: Segment) -> None:
+async def rebuild_transactions(log: LocalLog, segment: Segment) -> None:
     """Make a segment's index of aborted transactions again.
 
     If retention has deleted the first records of a transaction, its entry begins with the first
@@ -191,7 +191,7 @@ async def rebuild_transactions(log: Log, segment: Segment) -> None:
             log.on_change(log)
 
 
-def transactions_before(log: Log, segment: Segment) -> Replayer:
+def transactions_before(log: LocalLog, segment: Segment) -> Replayer:
     """Return a replayer that begins before every transaction that reaches into `segment`."""
     index, offset = segment.transactions, segment.base_offset
     named = [] if index.is_checked or index.is_damaged else index.unchecked_entries()
