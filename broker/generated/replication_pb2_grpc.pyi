@@ -6,7 +6,7 @@ Replication between brokers: the handshake of a stream and the kinds of its fram
 A stream is one bidirectional gRPC call, /ottla.replication.v1.Replication/Stream, that a follower
 opens to a leader's internal listener, at most one per StreamKind. Only the first message in each
 direction is protobuf, which would copy every record. Later messages are raw frames, specified
-in broker/replication/README.md.
+at the end of this file. This is protocol version 2.
 """
 
 from collections import abc as _abc

@@ -1,16 +1,7 @@
 """Encodes and decodes the frames of a replication stream.
 
-A gRPC message is a sequence of frames. Integers are big-endian:
-
-    0        1                 5                 9
-    +--------+-----------------+-----------------+------ ... ------+
-    | kind   | number          | body size       | body            |
-    | uint8  | uint32          | uint32          |                 |
-    +--------+-----------------+-----------------+------ ... ------+
-
-`number` identifies the subscription, or the request in SUBSCRIBE and its response. README.md shows
-the bodies. Sizes are checked before use. Receivers skip unknown kinds, so that newer brokers can
-add some.
+proto/replication.proto specifies their bytes. Sizes are checked before use. Receivers skip unknown
+kinds, so that newer brokers can add some.
 """
 
 from __future__ import annotations
