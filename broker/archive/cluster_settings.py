@@ -14,7 +14,7 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from broker.archive.restore_plan import Notes
+from broker.archive.notes import Notes
 from broker.archive.topic_defaults import BUILT_IN
 from broker.control.commands import in_parts
 from controller.codec import FORMAT_VERSION, decode_snapshot, record_message

@@ -7,8 +7,8 @@ import contextlib
 from collections.abc import Sequence
 from typing import Final
 
+from broker.archive.notes import listed
 from broker.archive.point_choice import time_text
-from broker.archive.restore_plan import listed
 from controller.state import INTERNAL_TOPICS
 from ottla.core.errors import DecodeError
 from ottla.core.slicing import Work, paced

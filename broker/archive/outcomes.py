@@ -8,7 +8,7 @@ import logging
 from typing import Protocol
 
 from broker.archive.cuts import TRANSACTION_TOPIC
-from broker.archive.restore_plan import Notes
+from broker.archive.notes import Notes
 from broker.control.metadata_cache import MetadataCache
 from controller.rules import rules_of
 from ottla.core.backoff import Backoff

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from broker.archive.notes import Notes
 from broker.archive.topic_defaults import BUILT_IN, kept_settings
 from broker.control.requests import RestoredTopic
 from controller.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import NAMES_MAX
 from ottla.core.topic_configs import (
     FOLLOWER_THROTTLED_REPLICAS,
     LEADER_THROTTLED_REPLICAS,
@@ -21,25 +21,6 @@ from storage.generated.archive_pb2 import Topic
 LEADER_EPOCH_MARGIN: Final = 1_000
 """Clients that outlive the old cluster may have seen later epochs than the restore point has."""
 _OF_TIERING: Final = ("local.retention.", "remote.log.")
-
-
-class Notes:
-    """What the operator should know. Each sentence has one place `{}` for the names that it is
-    about."""
-
-    def __init__(self) -> None:
-        self._names: dict[str, dict[str, None]] = {}
-
-    def add(self, sentence: str, name: str = "") -> None:
-        self._names.setdefault(sentence, {})[name] = None
-
-    def sentences(self) -> tuple[str, ...]:
-        return tuple(text.replace("{}", listed([*names])) for text, names in self._names.items())
-
-
-def listed(names: list[str]) -> str:
-    more = len(names) - NAMES_MAX
-    return ", ".join(names[:NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 def plan_topic(

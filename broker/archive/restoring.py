@@ -30,11 +30,12 @@ from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.empty_topics import remove_empty
 from broker.archive.maintenance import Maintenance
 from broker.archive.membership import SEEDING, history_id, pin, pin_key
+from broker.archive.notes import Notes, listed
 from broker.archive.outcomes import Coordinators, Outcomes
 from broker.archive.point_choice import Source, choose, points_of, read_source, time_text
 from broker.archive.releasing import expired_of
 from broker.archive.reservations import Reservations
-from broker.archive.restore_plan import Notes, listed, plan_topic
+from broker.archive.restore_plan import plan_topic
 from broker.archive.seeding import Seeder, records_bytes
 from broker.archive.view import ArchiveView
 from broker.common.internal.links import Transport

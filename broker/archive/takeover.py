@@ -26,7 +26,7 @@ from broker.archive.ancestry import shared_generation
 from broker.archive.cuts import Cut
 from broker.archive.draft import cut_at
 from broker.archive.membership import history_id
-from broker.archive.restore_plan import listed
+from broker.archive.notes import listed
 from controller.state import ClusterState, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.archive import layout

@@ -7,14 +7,12 @@ are deleted or accepted, the topic gets the old value as its own setting.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from broker.archive.notes import Notes
 from ottla.core.config_spec import split_list
 from ottla.core.topic_configs import TOPIC_CONFIGS, is_tiered, topic_configs_fault
-
-if TYPE_CHECKING:
-    from broker.archive.restore_plan import Notes
-    from storage.generated.archive_pb2 import Topic
+from storage.generated.archive_pb2 import Topic
 
 _POLICY: Final = "cleanup.policy"
 _MIN_ISR: Final = "min.insync.replicas"

@@ -17,7 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.restore_plan import listed
+from broker.archive.notes import listed
 from broker.mirror.clients import find_clients
 from broker.mirror.source import Source, SourceError
 from broker.mirror.standstill import Sample, consumers, grown, has_read_all, movements, sample

@@ -18,7 +18,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.restore_plan import listed
+from broker.archive.notes import listed
 from broker.mirror.definition import changed_link, new_link
 from broker.mirror.failover import LEADERS_MS_MAX, unaborted
 from broker.mirror.late_writes import read_promotion

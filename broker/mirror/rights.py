@@ -24,7 +24,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.restore_plan import Notes
+from broker.archive.notes import Notes
 from broker.mirror.source import Source, SourceError, lacks_right
 from controller.mirror_state import MirrorLink, MirrorState
 from controller.state import INTERNAL_TOPICS, ClusterState

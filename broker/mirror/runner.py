@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Coroutine, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from broker.archive.restore_plan import Notes, listed
+from broker.archive.notes import Notes, listed
 from broker.mirror.clients import Movements, find_clients
 from broker.mirror.groups import CopiedGroups, GroupCopier
 from broker.mirror.rights import sync_rights

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from broker.archive.restore_plan import listed
+from broker.archive.notes import listed
 from broker.mirror.source import Source, SourceTopics
 from broker.mirror.source_groups import SourceGroups, read_groups
 from controller.mirror_state import MirrorLink

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from broker.archive.restore_plan import Notes, listed
+from broker.archive.notes import Notes, listed
 from broker.coordinators.groups.requests import FetchRequest as OffsetsRequest
 from broker.mirror import topics
 from broker.mirror.monitor import no_such_topic

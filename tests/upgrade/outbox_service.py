@@ -7,8 +7,9 @@ import asyncio
 import os
 import sys
 
-from ottla.app import App
 from ottla.app.engine.batch_producer import BatchProducer
+
+from ottla.app import App
 from ottla.app.relay import runner
 from ottla.app.relay.tables import Tables
 

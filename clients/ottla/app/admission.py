@@ -7,14 +7,13 @@ import math
 from collections.abc import Callable, Container, Hashable, Sequence
 from typing import Final
 
-from ottla.app.causes import Cause, cause_of
+from ottla.app.causes import Cause, cause_of, is_final, retry_delay
 from ottla.app.errors import reason
-from ottla.app.failures import is_final, retry_delay
-from ottla.app.interfaces import Observer
 from ottla.app.listener import Listener
+from ottla.app.observer import Observer
 from ottla.app.outages import Breaker, Case
 from ottla.app.retries import Endless
-from ottla.app.serving.telemetry import Metrics
+from ottla.app.telemetry import Metrics
 
 logger = logging.getLogger("ottla.app")
 

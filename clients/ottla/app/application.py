@@ -28,8 +28,8 @@ from ottla.app.serving.hosts import Block, Host, TestHost, block_host
 from ottla.app.serving.pauses import Pauses, listeners_of
 from ottla.app.serving.process import run_process
 from ottla.app.serving.runners import Runners
-from ottla.app.serving.telemetry import Metrics, configured_tracer
 from ottla.app.stalls import NeedsRestart
+from ottla.app.telemetry import Metrics, configured_tracer
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, OttlaError
 

@@ -27,7 +27,7 @@ from ottla.app.interfaces import Services
 from ottla.app.isolation import Tasks
 from ottla.app.listener import Listener
 from ottla.app.outputs import ANY_PARTITION, Output, Outputs, Source
-from ottla.app.records import Answer, HeaderList, Record, header_list, key_bytes
+from ottla.app.records import Answer, Record, header_list, headers_of, key_bytes
 from ottla.app.staging import Stage as Stage
 from ottla.app.staging import current_stage as current_stage
 from ottla.app.stalls import STALL_SECONDS, NeedsRestart
@@ -35,7 +35,6 @@ from ottla.core.errors import ConfigError
 
 logger = logging.getLogger("ottla.app")
 
-_UNREADABLE: Final[HeaderList] = []
 _SCHEMA_HEADER: Final = "__value_schema_id"
 RUN_SECONDS: Final = 0.004
 """How long a handler that never suspends may occupy the loop."""
@@ -349,18 +348,6 @@ class _Handler:
             return source, to, data, key, headers, ANY_PARTITION
         with self._tracer.sending(to, headers := headers or []):
             return source, to, data, key, headers, ANY_PARTITION
-
-
-def headers_of(message: Any) -> list[tuple[str, bytes | None]]:
-    """The headers of a fetched record. Raises UndecodableError."""
-    try:
-        headers = message.headers()
-    except (UnicodeDecodeError, SystemError):
-        # confluent-kafka keeps the half-built list, and reading that would crash the process.
-        message.set_headers(headers := _UNREADABLE)
-    if headers is _UNREADABLE:
-        raise UndecodableError("the name of a header is not UTF-8")
-    return headers or []
 
 
 def _differ(first: Context, second: Context) -> bool:

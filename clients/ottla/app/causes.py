@@ -1,4 +1,4 @@
-"""Whether an exception points to an outage or to its record.
+"""Whether an exception points to an outage or to its record, and whether a retry follows.
 
 Classes are matched by the names of their bases, so that no library has to be imported.
 """
@@ -12,8 +12,9 @@ from typing import Final
 
 from confluent_kafka import KafkaError
 
-from ottla.app.errors import CallTimeoutError, SendError
-from ottla.app.retries import Errors
+from ottla.app.errors import CallTimeoutError, Reject, SendError, UndecodableError
+from ottla.app.listener import Listener
+from ottla.app.retries import Errors, delay_after
 
 
 class Cause(Enum):
@@ -45,6 +46,20 @@ _SQLSTATES: Final = {
     Cause.RECORD: ("22", "23", "54"),  # value, constraint, size
 }
 _HTTP_STATUSES: Final = {Cause.OUTAGE: (429, 502, 503, 504), Cause.RECORD: (400, 409, 413, 422)}
+
+
+def is_final(listener: Listener, error: BaseException) -> bool:
+    """Whether the error makes a dead letter at once. A group does if all its members do."""
+    if isinstance(error, (Reject, UndecodableError, listener.give_up_on)):
+        return True
+    if isinstance(error, BaseExceptionGroup):
+        return all(is_final(listener, one) for one in error.exceptions)
+    return not isinstance(error, (listener.retry_on, listener.outage_on or ()))
+
+
+def retry_delay(listener: Listener, error: BaseException, attempt: int) -> float | None:
+    """The seconds until the next attempt. None: the record becomes a dead letter."""
+    return None if is_final(listener, error) else delay_after(listener.retry, attempt)
 
 
 def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:

@@ -1,4 +1,4 @@
-"""What follows a failed attempt: a retry or a dead letter, and an entry in the log."""
+"""What follows a failed attempt: an entry in the log, and perhaps a dead letter."""
 
 from __future__ import annotations
 
@@ -8,34 +8,21 @@ from typing import Final
 
 from confluent_kafka import Message
 
-from ottla.app.calls import headers_of
 from ottla.app.causes import Cause, cause_of
+from ottla.app.causes import is_final as is_final
+from ottla.app.causes import retry_delay as retry_delay
 from ottla.app.codecs import UndecodableError
 from ottla.app.errors import Reject, SendError, describe
 from ottla.app.interfaces import Services
 from ottla.app.listener import Listener
 from ottla.app.outputs import ANY_PARTITION, Output
-from ottla.app.retries import delay_after
+from ottla.app.records import headers_of
 from ottla.dead_letters.headers import OMITTED, TIMESTAMP_TYPES, dead_letter_headers
 
 logger = logging.getLogger("ottla.app")
 
 _OMITTED: Final = (OMITTED, b"value")
 _SHORT_HEADER_BYTES_MAX: Final = 256
-
-
-def is_final(listener: Listener, error: BaseException) -> bool:
-    """Whether the error makes a dead letter at once. A group does if all its members do."""
-    if isinstance(error, (Reject, UndecodableError, listener.give_up_on)):
-        return True
-    if isinstance(error, BaseExceptionGroup):
-        return all(is_final(listener, one) for one in error.exceptions)
-    return not isinstance(error, (listener.retry_on, listener.outage_on or ()))
-
-
-def retry_delay(listener: Listener, error: BaseException, attempt: int) -> float | None:
-    """The seconds until the next attempt. None: the record becomes a dead letter."""
-    return None if is_final(listener, error) else delay_after(listener.retry, attempt)
 
 
 def report_failure(

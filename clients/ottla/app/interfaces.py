@@ -1,50 +1,17 @@
-"""The interfaces between an app, the runners of its listeners, its observers and its host."""
+"""The interfaces between an app, the runners of its listeners and its host."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
+from ottla.app.admission import Admission
 from ottla.app.codecs import SchemaRegistry
 from ottla.app.connection import Connection
 from ottla.app.listener import Listener
+from ottla.app.observer import Observer, Tracer
 from ottla.app.sender import Sender
-
-if TYPE_CHECKING:
-    from confluent_kafka import Message
-
-    from ottla.app.admission import Admission
-    from ottla.app.records import HeaderList
-
-
-class Observer:
-    """Receives counts. Any thread may call a method, which must neither block nor raise."""
-
-    def handled(self, listener: Listener, records: int, seconds: float) -> None:
-        """The handler succeeded for `records` records, and needed `seconds` for all of them."""
-
-    def failed(self, listener: Listener, error: BaseException, will_retry: bool) -> None:
-        """One attempt at one record failed."""
-
-    def dead_lettered(self, listener: Listener, records: int) -> None:
-        """The cluster acknowledged dead letters."""
-
-    def sent(self, topic: str, records: int) -> None:
-        """The cluster acknowledged answers, or records of `App.send`."""
-
-
-class Tracer(Protocol):
-    """Surrounds single calls. A tracer costs time for each record, unlike an observer."""
-
-    def handling(
-        self, listener: Listener, messages: Sequence[Message], attempt: int
-    ) -> AbstractContextManager[object]:
-        """Surrounds one call of the handler, in the handler's task or thread."""
-
-    def sending(self, topic: str, headers: HeaderList) -> AbstractContextManager[object]:
-        """Surrounds a send or the encoding of an answer. It may add headers when it is entered."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Generic, TypeAlias, TypeVar
+from typing import Any, Final, Generic, TypeAlias, TypeVar
 from uuid import UUID
+
+from ottla.app.errors import UndecodableError
 
 T = TypeVar("T")
 
@@ -13,6 +15,7 @@ Key: TypeAlias = str | bytes | int | UUID | None
 """An int or a UUID is sent as its text, so 7 and "7" are one key."""
 Headers: TypeAlias = Mapping[str, str | bytes | None] | Sequence[tuple[str, str | bytes | None]]
 HeaderList: TypeAlias = list[tuple[str, str | bytes | None]]
+_UNREADABLE: Final[HeaderList] = []
 
 
 @dataclass(slots=True)
@@ -84,3 +87,15 @@ def header_list(headers: Headers | None) -> HeaderList:
             raise TypeError(f"the header {name!r} needs a str as name, and str or bytes as value")
         pairs.append((name, value.encode() if isinstance(value, str) else value))
     return pairs
+
+
+def headers_of(message: Any) -> list[tuple[str, bytes | None]]:
+    """The headers of a fetched record. Raises UndecodableError."""
+    try:
+        headers = message.headers()
+    except (UnicodeDecodeError, SystemError):
+        # confluent-kafka keeps the half-built list, and reading that would crash the process.
+        message.set_headers(headers := _UNREADABLE)
+    if headers is _UNREADABLE:
+        raise UndecodableError("the name of a header is not UTF-8")
+    return headers or []

@@ -15,13 +15,13 @@ from ottla.app.codecs import Format, SchemaPending, SchemaRegistry, encode
 from ottla.app.connection import Connection
 from ottla.app.environment import keep_clocks_running, running_loop, watch_forks
 from ottla.app.errors import SendError
-from ottla.app.interfaces import Observer, Tracer
 from ottla.app.listener import Listener, is_topic_name
+from ottla.app.observer import Observer, Tracer
 from ottla.app.outputs import ANY_PARTITION, TimedHeaders
 from ottla.app.records import Headers, Key, Sent, header_list, key_bytes
 from ottla.app.sender import Sender
-from ottla.app.serving.telemetry import configured_tracer
 from ottla.app.staging import Send, stage_of
+from ottla.app.telemetry import configured_tracer
 from ottla.app.transactions import Committer, Transaction
 
 _SCHEMA_SECONDS_MAX: Final = 30.0

@@ -14,22 +14,21 @@ import uuid
 from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from confluent_kafka import KafkaException
 
 from ottla.app import propagation
+from ottla.app.batch_producer import Abandoned, BatchProducer, Undelivered
 from ottla.app.connection import Connection
-from ottla.app.engine.batch_producer import Abandoned, BatchProducer, Undelivered
 from ottla.app.environment import call_blocking, running_loop, watch_forks
 from ottla.app.errors import SendError
+from ottla.app.listener import Listener
+from ottla.app.observer import Observer
 from ottla.app.outputs import Output
 from ottla.app.sender import delivery_seconds
 from ottla.app.staging import Block, current_stage, stage_of
 from ottla.core.errors import OttlaError
-
-if TYPE_CHECKING:
-    from ottla.app.sending import Template
 
 _PRODUCERS_MAX: Final = 4
 _COMMIT_SECONDS: Final = 30.0
@@ -40,10 +39,17 @@ class CommitUnknown(SendError):
     """The cluster did not confirm a commit. It has all records of the transaction, or none."""
 
 
+class _App(Protocol):
+    listeners: list[Listener]
+    observers: list[Observer]
+
+    def _committing(self) -> Committer: ...
+
+
 class Transaction:
     """The context manager of `App.transaction`, for one ``with`` or ``async with``."""
 
-    def __init__(self, app: Template) -> None:
+    def __init__(self, app: _App) -> None:
         self._app = app
         self._block: Block | None = None
 

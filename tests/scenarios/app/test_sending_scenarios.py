@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from ottla.app import App
-from ottla.app.engine.batch_producer import BatchProducer
+from ottla.app.batch_producer import BatchProducer
 from ottla.app.transactions import CommitUnknown
 from ottla.testing import Cluster
 from tests.support.app.app_sending import SLOW_SURROUNDINGS, check_surroundings, values

@@ -23,7 +23,7 @@ from typing import Final
 
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
-from ottla.app.engine.batch_producer import Abandoned, BatchProducer, Stalled, Undelivered
+from ottla.app.batch_producer import Abandoned, BatchProducer, Stalled, Undelivered
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.member import Member, MembershipLost
 from ottla.app.engine.partition_queue import Partition

@@ -14,10 +14,9 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from confluent_kafka import Message
 
-from ottla.app.calls import headers_of
 from ottla.app.codecs import UndecodableError
 from ottla.app.listener import is_topic_name
-from ottla.app.records import HeaderList
+from ottla.app.records import HeaderList, headers_of
 
 _HEADER: Final = "ottla_retry"
 _Long = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]

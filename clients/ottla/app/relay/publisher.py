@@ -29,8 +29,8 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient
 
+from ottla.app.batch_producer import Abandoned, BatchProducer, Undelivered
 from ottla.app.connection import Connection
-from ottla.app.engine.batch_producer import Abandoned, BatchProducer, Undelivered
 from ottla.app.listener import is_topic_name
 from ottla.app.outputs import ANY_PARTITION
 from ottla.app.relay.tables import Event, Tables

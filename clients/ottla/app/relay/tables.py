@@ -34,7 +34,7 @@ from ottla.app.errors import SendError, reason
 from ottla.app.listener import is_topic_name
 from ottla.app.outputs import TimedHeaders
 from ottla.app.records import HeaderList, Headers, Key, header_list, key_bytes
-from ottla.app.serving.telemetry import configured_tracer
+from ottla.app.telemetry import configured_tracer
 
 if TYPE_CHECKING:
     from ottla.app.application import App

@@ -1,1 +1,1 @@
-"""What surrounds a running application: its process, log, metrics, spans and reloading."""
+"""What surrounds a running application: its process, status port and reloading."""

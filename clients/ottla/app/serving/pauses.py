@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from typing import Any
 
 from ottla.app.admission import Admission
-from ottla.app.interfaces import Observer
 from ottla.app.listener import Listener
+from ottla.app.observer import Observer
 from ottla.core.errors import ConfigError
 
 

@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from types import FrameType
 
-from ottla.app.interfaces import Observer
 from ottla.app.listener import Listener
+from ottla.app.observer import Observer
 
 
 class Journal(Observer):

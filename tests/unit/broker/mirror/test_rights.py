@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from broker.archive.restore_plan import Notes
+from broker.archive.notes import Notes
 from broker.mirror import rights
 from broker.mirror.rights import COPIED, Target, plan_rights
 from controller.mirror_state import MirrorLink

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from broker.archive.restore_plan import Notes
+from broker.archive.notes import Notes
 from broker.mirror.topics import SourceSettings, is_recreated, new_mirror
 from controller.mirror_state import MirroredTopic
 from ottla.client.model import PartitionDescription, TopicDescription

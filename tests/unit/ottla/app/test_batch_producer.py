@@ -5,7 +5,7 @@ import weakref
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
-from ottla.app.engine import batch_producer
+from ottla.app import batch_producer
 from tests.support.waiting import SECONDS_MAX
 
 

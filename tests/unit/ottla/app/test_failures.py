@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from ottla.app import App, Reject
-from ottla.app.failures import retry_delay
+from ottla.app.causes import retry_delay
 from ottla.app.retries import checked_delays, delay_after, without_delays
 from ottla.core.errors import ConfigError
 

@@ -7,7 +7,7 @@ import threading
 import pytest
 from confluent_kafka import KafkaError, KafkaException, Message
 
-from ottla.app.engine import batch_producer
+from ottla.app import batch_producer
 from ottla.app.outputs import ANY_PARTITION, Outputs
 
 RECORDS = [Message(offset=offset) for offset in range(4)]

@@ -11,9 +11,8 @@ from urllib.request import urlopen
 import pytest
 from prometheus_client import REGISTRY
 
-from ottla.app import App
+from ottla.app import App, telemetry
 from ottla.app.log import BoundedJsonFormatter, ReadableFormatter
-from ottla.app.serving import telemetry
 from ottla.app.serving.runners import Runners
 from ottla.app.serving.status_port import CONNECTIONS_MAX, status_port
 from ottla.app.stalls import NeedsRestart

@@ -14,7 +14,7 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException
 
 from ottla.app import App, SendError, propagation, staging, transactions
-from ottla.app.engine.batch_producer import Abandoned
+from ottla.app.batch_producer import Abandoned
 from ottla.app.outputs import ANY_PARTITION, Outputs, TimedHeaders
 from ottla.app.records import Sent, key_bytes
 from ottla.app.sender import Sender

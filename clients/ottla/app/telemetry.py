@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from prometheus_client import Counter, Gauge
 
-from ottla.app.interfaces import Observer, Tracer
+from ottla.app.observer import Observer, Tracer
 
 if TYPE_CHECKING:
     from ottla.app.listener import Listener
@@ -75,6 +75,6 @@ def configured_tracer(app: str) -> Tracer | None:
     idle = (trace.ProxyTracerProvider, trace.NoOpTracerProvider)
     if isinstance(trace.get_tracer_provider(), idle):
         return None
-    from ottla.app.serving.spans import Spans
+    from ottla.app.spans import Spans
 
     return Spans(app)

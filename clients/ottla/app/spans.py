@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from opentelemetry import context, propagate, trace
 
 from ottla import __version__
-from ottla.app.calls import headers_of
 from ottla.app.codecs import UndecodableError
+from ottla.app.records import headers_of
 
 if TYPE_CHECKING:
     from confluent_kafka import Message

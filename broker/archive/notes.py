@@ -1,0 +1,24 @@
+"""Collects what a restore or a mirror reports to the operator."""
+
+from __future__ import annotations
+
+from ottla.core.problems import NAMES_MAX
+
+
+class Notes:
+    """What the operator should know. Each sentence has one place `{}` for the names that it is
+    about."""
+
+    def __init__(self) -> None:
+        self._names: dict[str, dict[str, None]] = {}
+
+    def add(self, sentence: str, name: str = "") -> None:
+        self._names.setdefault(sentence, {})[name] = None
+
+    def sentences(self) -> tuple[str, ...]:
+        return tuple(text.replace("{}", listed([*names])) for text, names in self._names.items())
+
+
+def listed(names: list[str]) -> str:
+    more = len(names) - NAMES_MAX
+    return ", ".join(names[:NAMES_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -1,0 +1,40 @@
+"""The interfaces through which metrics, traces and tests observe an app."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
+from typing import Protocol
+
+from confluent_kafka import Message
+
+from ottla.app.listener import Listener
+from ottla.app.records import HeaderList
+
+
+class Observer:
+    """Receives counts. Any thread may call a method, which must neither block nor raise."""
+
+    def handled(self, listener: Listener, records: int, seconds: float) -> None:
+        """The handler succeeded for `records` records, and needed `seconds` for all of them."""
+
+    def failed(self, listener: Listener, error: BaseException, will_retry: bool) -> None:
+        """One attempt at one record failed."""
+
+    def dead_lettered(self, listener: Listener, records: int) -> None:
+        """The cluster acknowledged dead letters."""
+
+    def sent(self, topic: str, records: int) -> None:
+        """The cluster acknowledged answers, or records of `App.send`."""
+
+
+class Tracer(Protocol):
+    """Surrounds single calls. A tracer costs time for each record, unlike an observer."""
+
+    def handling(
+        self, listener: Listener, messages: Sequence[Message], attempt: int
+    ) -> AbstractContextManager[object]:
+        """Surrounds one call of the handler, in the handler's task or thread."""
+
+    def sending(self, topic: str, headers: HeaderList) -> AbstractContextManager[object]:
+        """Surrounds a send or the encoding of an answer. It may add headers when it is entered."""
