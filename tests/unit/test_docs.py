@@ -21,12 +21,15 @@ def test_pages_made_from_the_code_are_up_to_date(name):
     assert (DOCS / "reference" / name).read_text("utf-8") == PAGES[name](), "run `make generate`"
 
 
-def test_every_alert_is_described():
+def test_every_alert_is_listed_and_explains_itself():
     rules = yaml.safe_load((ROOT / "deploy/prometheus/alerts.yml").read_text("utf-8"))
     alerts = {rule["alert"]: rule for group in rules["groups"] for rule in group["rules"]}
     page = (DOCS / "operate/monitoring.md").read_text("utf-8")
-    described = dict(re.findall(r"^\| `(Ottla\w+)` \| (\w+) \|", page, re.M))
-    assert described == {name: rule["labels"]["severity"] for name, rule in alerts.items()}
+    rows = re.findall(r"\| (critical|warning) \| (.+) \|$", page, re.M)
+    listed = {name: severity for severity, names in rows for name in re.findall(r"\w+", names)}
+    assert listed == {name: rule["labels"]["severity"] for name, rule in alerts.items()}
+    for rule in alerts.values():
+        assert {"summary", "remedy"} <= rule["annotations"].keys()
 
 
 def test_the_readme_and_the_safety_page_name_as_many_losses():
