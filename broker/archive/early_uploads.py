@@ -1,7 +1,7 @@
 """Lets a busy leader upload before the coordinator asks, while the page cache has the batches.
 
 Reading them from the disk half a minute later would cost producers more than all the rest of a
-backup (tests/benchmark/archive.py, `limit`).
+backup.
 """
 
 from __future__ import annotations
