@@ -16,7 +16,7 @@ from broker.coordinators.runtime.latest_records import Entry, LatestRecords
 from broker.coordinators.runtime.machine import Coordinator
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from ottla.core.slicing import Work, paced
+from ottla.core.slicing import FREE_STEPS, Work, paced, pause
 from ottla.record.batch import BatchHeader, iter_headers, iter_records
 from ottla.record.control import ControlRecordType, control_record_type
 from storage.errors import DamagedBatch
@@ -127,7 +127,9 @@ def _replay_marker(
     for record in iter_records(data, position, header):
         kind = control_record_type(record.key)
         if kind in (ControlRecordType.COMMIT, ControlRecordType.ABORT):
-            machine.replay_end(header.producer_id, is_commit=kind is ControlRecordType.COMMIT)
+            is_commit = kind is ControlRecordType.COMMIT
+            while machine.replay_end(header.producer_id, is_commit=is_commit):
+                pause(FREE_STEPS)
 
 
 async def wait_loaded(

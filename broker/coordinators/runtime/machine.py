@@ -99,8 +99,11 @@ class Coordinator(Protocol[RecordT]):
         """
         ...
 
-    def replay_end(self, producer_id: int, *, is_commit: bool) -> None:
-        """Apply the marker that ends a producer's transaction, even if none is open."""
+    def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
+        """Apply the marker that ends a producer's transaction, even if none is open.
+
+        Return True if only a part of a large transaction was applied. The runtime then calls again.
+        """
         ...
 
     def loaded(self, moment: Moment) -> None:

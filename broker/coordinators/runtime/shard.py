@@ -301,7 +301,8 @@ class Shard(Generic[MachineT]):
                     raise
                 # It is unknown what the log has appended, so the state is discarded.
                 raise _AppendFailed(error) from error
-            machine.replay_end(marker.producer_id, is_commit=marker.is_commit)
+            while machine.replay_end(marker.producer_id, is_commit=marker.is_commit):
+                pause(FREE_STEPS)
             self.tail = appended.last_offset + 1
             turn.respond(ticket, None)
 

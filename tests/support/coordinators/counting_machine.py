@@ -36,10 +36,11 @@ class CountingMachine:
         else:
             self.counts[record[0]] = record[1]
 
-    def replay_end(self, producer_id: int, *, is_commit: bool) -> None:
+    def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
         for record in self.pending.pop(producer_id, []):
             if is_commit:
                 self.replay(record)
+        return False
 
     def loaded(self, moment: Moment) -> None:
         self.loaded_at = moment
