@@ -107,7 +107,7 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
 
     def settle() -> dict[str, StoredTransaction]:
         partitions = (one for topic in manifest.topics for one in topic.partitions)
-        aborted = {one.producer_id for part in paced(partitions) for one in part.open_transactions}
+        aborted = {one.producer_id for part in partitions for one in part.open_transactions}
         is_complete = not any(topic.is_partial and topic.is_backed_up for topic in manifest.topics)
         # A manifest that became a partial point later does not list itself.
         is_complete &= not any(

@@ -124,7 +124,7 @@ def _assignment(services: BrokerServices, partitions: Partitions) -> Assignment:
     return Assignment(
         [
             TopicPartitions(topic_id, names[topic_id], indexes)
-            for topic_id, indexes in paced(by_topic(partitions))
+            for topic_id, indexes in by_topic(paced(partitions))
             if topic_id in names
         ]
     )

@@ -84,7 +84,7 @@ def _succeed(result: ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse:
     assignment = None
     if result.assignment is not None:
         assignment = Assignment(
-            [TopicPartitions(*topic) for topic in paced(by_topic(result.assignment))]
+            [TopicPartitions(*topic) for topic in by_topic(paced(result.assignment))]
         )
     return ConsumerGroupHeartbeatResponse(
         member_id=result.member_id,

@@ -82,7 +82,7 @@ def _member(
     """A deleted topic has no name, and is omitted from the assignment."""
     topics = [
         TopicPartitions(topic_id, names[topic_id], indexes)
-        for topic_id, indexes in paced(by_topic(current.assigned))
+        for topic_id, indexes in by_topic(paced(current.assigned))
         if topic_id in names
     ]
     return Member(

@@ -52,7 +52,7 @@ def _succeed(result: ShareHeartbeatResult) -> ShareGroupHeartbeatResponse:
     assignment = None
     if result.assignment is not None:
         assignment = Assignment(
-            [TopicPartitions(*topic) for topic in paced(by_topic(result.assignment))]
+            [TopicPartitions(*topic) for topic in by_topic(paced(result.assignment))]
         )
     return ShareGroupHeartbeatResponse(
         member_id=result.member_id,

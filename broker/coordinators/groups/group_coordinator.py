@@ -370,10 +370,10 @@ class GroupCoordinator:
             {t.name: (t.topic_id, len(t.partitions)) for t in paced(topics)},
             version,
             undeletable,
-            any(topic.undeleted_partition_count for topic in paced(topics)),
+            any(topic.undeleted_partition_count for topic in topics),
             {
                 topic.name: mirrored[topic.topic_id].since_timestamp_ms
-                for topic in paced(topics if mirrored else ())
+                for topic in (topics if mirrored else ())
                 if topic.topic_id in mirrored and state.is_mirrored(topic.topic_id)
             },
         )
@@ -439,7 +439,7 @@ class GroupCoordinator:
         def forget(machine: GroupMachine, turn: Turn[Record]) -> None:
             unknown = {
                 topic_id: topic
-                for topic, topic_id in paced(machine.stored_topics())
+                for topic, topic_id in machine.stored_topics()
                 if topic_id != NIL_UUID and not self._may_be_used(topic_id)
             }
             self._unknown_topic_ids.update(unknown)

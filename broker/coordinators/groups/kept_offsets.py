@@ -106,12 +106,10 @@ def _replaces(moved: CommittedOffset, there: CommittedOffset, target: str) -> bo
 def _may_need_moves(
     pending: PendingOffsets, view: TopicsView, names: Container[str] | None
 ) -> bool:
-    open_names = {
-        name for group_id in pending.groups for name, _ in paced(pending.of_group(group_id))
-    }
+    open_names = {name for group_id in pending.groups for name, _ in pending.of_group(group_id)}
     return any(
         _name_of(view, committed.topic_id) not in (name, None)
-        for name in open_names
+        for name in paced(open_names)
         if names is None or name in names
         for _, _, committed in pending.of_topic(name)
     )

@@ -166,13 +166,14 @@ class GroupMachine:
         if group.is_gone:
             self._surroundings.drop(group_id)
 
-    def replay_end(self, producer_id: int, *, is_commit: bool) -> None:
-        for number, record in paced(self.pending.end(producer_id)):
+    def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
+        for number, record in self.pending.end(producer_id):
             if is_commit:
                 self.offsets.replay(record)
                 self.pending.overwrite(record, number)
         if self._moves is _Moves.WAITING:
             self._moves = _Moves.DUE
+        return self.pending.is_open(producer_id)
 
     def loaded(self, moment: Moment) -> None:
         self._is_live = True
@@ -312,7 +313,7 @@ class GroupMachine:
         self, deleted: Mapping[Uuid, str], turn: Turn[Record], *, just_now: bool
     ) -> None:
         forget_topics(self.offsets, self.pending, deleted, turn, just_now=just_now)
-        for group in paced(self.groups.values()):
+        for group in self.groups.values():
             turn.records += group.forget_topics(deleted)
 
     def move_offsets(
@@ -330,9 +331,7 @@ class GroupMachine:
 
     def stored_topics(self) -> set[tuple[str, Uuid]]:
         """Return (name, id) of the topics that `forget_topics` can remove."""
-        of_groups = {
-            topic for group in paced(self.groups.values()) for topic in group.stored_topics()
-        }
+        of_groups = {topic for group in self.groups.values() for topic in group.stored_topics()}
         return self.offsets.topic_ids() | of_groups
 
     # ---- tools
@@ -340,7 +339,7 @@ class GroupMachine:
     def list_groups(self, ticket: Ticket, turn: Turn[Record]) -> None:
         """Respond with a list of GroupListing."""
         only_pending = (i for i in self.pending.groups if not self.offsets.has(i))
-        with_offsets = paced(chain(self.offsets.group_ids, only_pending))
+        with_offsets = chain(self.offsets.group_ids, only_pending)
         only_offsets = (ClassicGroup(i) for i in with_offsets if i not in self.groups)
         groups = chain(paced(self.groups.values()), only_offsets)
         listings = [
@@ -372,7 +371,7 @@ class GroupMachine:
         offsets = {
             (topic, index): None
             for topic, partitions in self.offsets.of_group(group_id).items()
-            for index in paced(partitions)
+            for index in partitions
         }
         # Include the offsets of open transactions, or their markers would bring the group back.
         offsets.update(dict.fromkeys(self.pending.of_group(group_id)))
@@ -477,7 +476,7 @@ class GroupMachine:
         """Apply retention to some of the groups. A new round starts every check interval."""
         looked_at = 0
         now_ms = turn.moment.now_ms
-        for group_id in paced(self._sweep.part(self._group_ids, GROUPS_PER_TURN, now_ms)):
+        for group_id in self._sweep.part(self._group_ids, GROUPS_PER_TURN, now_ms):
             group = self._find(group_id)
             if group is None or self.pending.of_group(group_id):
                 continue  # the group is gone, or a transaction uses it
@@ -487,4 +486,4 @@ class GroupMachine:
                 break
 
     def _group_ids(self) -> list[str]:
-        return [*self.groups, *(i for i in paced(self.offsets.group_ids) if i not in self.groups)]
+        return [*self.groups, *(i for i in self.offsets.group_ids if i not in self.groups)]

@@ -15,7 +15,7 @@ from broker.coordinators.runtime.machine import Turn
 from ottla.core.deleted_topics import is_deleted_name
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
-from ottla.core.slicing import paced
+from ottla.core.slicing import paced, pause
 
 _TIMESTAMP_MAX = 2**63 - 1
 _METADATA_LENGTH_MAX = TEXT_BYTES_MAX // 4
@@ -60,8 +60,8 @@ class OffsetStore:
 
     def of_topic(self, topic: str) -> Iterator[tuple[str, int, CommittedOffset]]:
         """Yield (group, partition, offset) for each offset that is committed for `topic`."""
-        for group_id, topics in paced(self._groups.items()):
-            for partition, committed in paced(topics.get(topic, {}).items()):
+        for group_id, topics in self._groups.items():
+            for partition, committed in topics.get(topic, {}).items():
                 yield group_id, partition, committed
 
     def topic_ids(self) -> set[tuple[str, Uuid]]:
@@ -70,7 +70,7 @@ class OffsetStore:
             (topic, committed.topic_id)
             for topics in self._groups.values()
             for topic, partitions in topics.items()
-            for committed in paced(partitions.values())
+            for committed in partitions.values()
         }
 
 
@@ -130,7 +130,7 @@ def fetch(
             topics.get(topic, {}).get(partition),
             (topic, partition) in unstable,
         )
-        for topic, partitions in paced(request.topics)
+        for topic, partitions in request.topics
         for partition in paced(partitions)
     ]
 
@@ -153,8 +153,10 @@ def forget_topics(
     for topic_id, topic in deleted.items():  # a name may have been deleted more than once
         ids.setdefault(topic, {NIL_UUID} if just_now else set()).add(topic_id)
     for topic, topic_ids in ids.items():
+        pause(store.count)  # the search for a topic visits every group
         is_gone: dict[tuple[str, int], bool] = {}
-        for group_id, partition, committed in chain(store.of_topic(topic), pending.of_topic(topic)):
+        offsets = chain(store.of_topic(topic), pending.of_topic(topic))
+        for group_id, partition, committed in paced(offsets):
             key = group_id, partition
             is_gone[key] = committed.topic_id in topic_ids and is_gone.get(key, True)
         # A tombstone deletes both the committed and the pending offset. If one of them belongs to
@@ -173,7 +175,7 @@ def renew_restored(
     """
     timestamp_ms = turn.moment.timestamp_ms
     for group_id in store.group_ids:
-        for topic, partitions in paced(store.of_group(group_id).items()):
+        for topic, partitions in store.of_group(group_id).items():
             topic_id, count = topics.get(topic, (NIL_UUID, 0))
             for index, old in paced(partitions.items()):
                 new = None

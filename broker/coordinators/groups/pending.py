@@ -8,12 +8,14 @@ afterwards must be the same. Only `replay`, `overwrite` and `end` change this st
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TypeAlias
+from itertools import islice
+from typing import Final, TypeAlias
 
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
-from ottla.core.slicing import paced
 
 _Key: TypeAlias = tuple[str, int]  # topic, partition
+ENDED_MAX: Final = 1_000
+"""The offsets that one call of `end` removes. Applying them takes about 2 ms."""
 
 
 class PendingOffsets:
@@ -62,16 +64,22 @@ class PendingOffsets:
             self._producers_of.pop(group_id, None)
 
     def end(self, producer_id: int) -> list[tuple[int, OffsetRecord]]:
-        """Remove and return the offsets of a producer's transaction. Empty if none is open."""
-        records = self._records.pop(producer_id, {})
-        for group_id, key in paced(records):
+        """Remove and return offsets of a producer's transaction. Repeat this while it `is_open`."""
+        rest = self._records.pop(producer_id, {})
+        records = {key: rest.pop(key) for key in [*islice(rest, ENDED_MAX)]}
+        if rest:
+            self._records[producer_id] = rest
+        for group_id, key in records:
             partitions = self._producers_of[group_id]
             partitions[key].discard(producer_id)
             if not partitions[key]:
                 del partitions[key]
                 if not partitions:
                     del self._producers_of[group_id]
-        return [(n, record) for n, record in paced(records.values()) if record is not None]
+        return [(n, record) for n, record in records.values() if record is not None]
+
+    def is_open(self, producer_id: int) -> bool:
+        return producer_id in self._records
 
     @property
     def groups(self) -> Mapping[str, object]:
@@ -85,6 +93,6 @@ class PendingOffsets:
     def of_topic(self, topic: str) -> Iterator[tuple[str, int, CommittedOffset]]:
         """Yield (group, partition, offset) for each pending offset of `topic`."""
         for records in self._records.values():
-            for (group_id, key), (_, record) in paced(records.items()):
+            for (group_id, key), (_, record) in records.items():
                 if key[0] == topic and record is not None and record.committed is not None:
                     yield group_id, key[1], record.committed

@@ -123,8 +123,9 @@ class TransactionMachine:
         if stored.state.is_prepared:
             self._prepared[name] = self._unclaimed[name] = None
 
-    def replay_end(self, producer_id: int, *, is_commit: bool) -> None:
+    def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
         """Does nothing, because the records of this log are not transactional themselves."""
+        return False
 
     def loaded(self, moment: Moment) -> None:
         self._is_live = True
@@ -231,9 +232,7 @@ class TransactionMachine:
 
     def prepared(self, ticket: Ticket, turn: Turn[Record]) -> None:
         """The transactions to complete. The result is a list of Prepared."""
-        turn.respond(
-            ticket, [Prepared(name, self.transactions[name]) for name in paced([*self._unclaimed])]
-        )
+        turn.respond(ticket, [Prepared(name, self.transactions[name]) for name in self._unclaimed])
 
     def completed(self, done: Prepared, ticket: Ticket, turn: Turn[Record]) -> None:
         """Complete a transaction whose markers are all committed. The result is False if it has
@@ -292,7 +291,7 @@ class TransactionMachine:
 
     def on_deadline(self, turn: Turn[Record]) -> None:
         moment = turn.moment
-        for _ in paced(range(IDS_PER_TURN)):
+        for _ in range(IDS_PER_TURN):
             name = self._deadlines.pop_due(moment.now_ms)
             if name is None:
                 break
@@ -330,7 +329,7 @@ class TransactionMachine:
         them."""
         oldest_ms = turn.moment.expiry_timestamp_ms - self._settings.id_expiration_ms
         now_ms = turn.moment.now_ms
-        for name in paced(self._sweep.part(lambda: self.transactions, IDS_PER_TURN, now_ms)):
+        for name in self._sweep.part(lambda: self.transactions, IDS_PER_TURN, now_ms):
             stored = self.transactions.get(name)
             if stored is None or not stored.state.is_idle:
                 continue

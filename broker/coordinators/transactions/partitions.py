@@ -15,7 +15,6 @@ from broker.coordinators.transactions.requests import AddRequest
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import paced
 
 
 def decide_add(
@@ -44,11 +43,11 @@ def decide_add(
                 ErrorCode.NONE
                 if is_open and partition in current.partitions
                 else ErrorCode.INVALID_TXN_STATE
-                for partition in paced(request.partitions)
+                for partition in request.partitions
             ],
         )
         return
-    added = current.partitions.union(paced(request.partitions))
+    added = current.partitions.union(request.partitions)
     codes = [ErrorCode.NONE] * len(request.partitions)
     if current.state is TransactionState.ONGOING and len(added) == len(current.partitions):
         turn.respond(ticket, codes)

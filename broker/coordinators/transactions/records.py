@@ -23,7 +23,6 @@ from broker.coordinators.runtime.partitions import by_topic
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.coordinators.transactions.states import TransactionState
 from ottla.core.errors import DecodeError
-from ottla.core.slicing import paced
 from ottla.protocol.messages.transaction_log_key import TransactionLogKey
 from ottla.protocol.messages.transaction_log_value import PartitionsSchema, TransactionLogValue
 
@@ -121,7 +120,7 @@ def _encode_value(transaction: StoredTransaction) -> bytes:
         transaction_partitions=(
             None
             if transaction.state is TransactionState.EMPTY
-            else [PartitionsSchema(*topic) for topic in paced(by_topic(transaction.partitions))]
+            else [PartitionsSchema(*topic) for topic in by_topic(transaction.partitions)]
         ),
         transaction_last_update_timestamp_ms=transaction.update_timestamp_ms,
         transaction_start_timestamp_ms=transaction.start_timestamp_ms,
@@ -154,7 +153,7 @@ def decode(key: bytes, value: bytes | None) -> Record | None:
     partitions: set[TopicPartition] = {
         (topic.topic, index)
         for topic in stored.transaction_partitions or ()
-        for index in paced(topic.partition_ids)
+        for index in topic.partition_ids
     }
     return Record(
         transactional_id,

@@ -32,16 +32,17 @@ def assign(
     """Return the partitions of each member. `topics` maps names to (id, number of partitions)."""
     assigned: dict[str, list[_Partition]] = {member_id: [] for member_id in subscriptions}
     for member_ids, partitions in _pools(subscriptions, topics).items():
-        in_pool = frozenset(paced(partitions))
+        in_pool = frozenset(partitions)
         by_load = sorted(member_ids, key=lambda member_id: len(assigned[member_id]))
-        former = {m: _in_order(previous.get(m, NOTHING) & in_pool) for m in paced(by_load)}
+        former = {m: _in_order(previous.get(m, NOTHING) & in_pool) for m in by_load}
         for member_id, share in _assign_pool(partitions, former).items():
             assigned[member_id] += share
-    return {member_id: frozenset(paced(share)) for member_id, share in assigned.items()}
+    return {member_id: frozenset(share) for member_id, share in assigned.items()}
 
 
 def _in_order(partitions: TopicPartitions) -> list[_Partition]:
-    return [(topic_id, i) for topic_id, indexes in by_topic(partitions) for i in paced(indexes)]
+    """Like `sorted`, but with pauses."""
+    return [(topic_id, i) for topic_id, indexes in by_topic(paced(partitions)) for i in indexes]
 
 
 def _pools(
@@ -71,18 +72,18 @@ def _assign_pool(
     """Assign one pool. The first members of `former` are preferred for a larger share."""
     sharing = -(-len(former) // len(partitions))
     quota, larger_count = divmod(sharing * len(partitions), len(former))
-    capacity = dict.fromkeys(paced(partitions), sharing)
+    capacity = dict.fromkeys(partitions, sharing)
     shares: dict[str, list[_Partition]] = {member_id: [] for member_id in former}
     unused = {member_id: iter(its) for member_id, its in former.items()}
 
     def keep(member_id: str, count: int) -> int:
         kept = list(islice((p for p in paced(unused[member_id]) if capacity[p]), count))
-        for partition in paced(kept):
+        for partition in kept:
             capacity[partition] -= 1
         shares[member_id] += kept
         return len(kept)
 
-    for member_id in paced(sorted(former, key=lambda member_id: len(former[member_id]))):
+    for member_id in sorted(former, key=lambda member_id: len(former[member_id])):
         keep(member_id, quota)
     for member_id in former:
         larger_count -= keep(member_id, min(larger_count, 1))

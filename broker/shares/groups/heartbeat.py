@@ -30,7 +30,6 @@ from broker.shares.groups.requests import ShareHeartbeat, ShareHeartbeatResult
 from broker.shares.groups.state_plans import CHECK_INTERVAL_MS, with_topics
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.slicing import paced
 
 WAITING_INTERVAL_MS: Final = 100
 SUBSCRIPTIONS_MAX: Final = 100_000
@@ -157,7 +156,7 @@ def _assignable(
     """Return (id, initialized partitions) by topic, and note whether the group waits for more."""
     topics = {}
     is_waiting = False
-    for name in paced(sorted(view.topics.keys() & names)):
+    for name in sorted(view.topics.keys() & names):
         topic_id, count = view.topics[name]
         stored = group.topics.get(topic_id)
         initialized_count = 0 if stored is None else stored.initialized_count
@@ -179,7 +178,7 @@ def _append_targets(
     turn: Turn[Record],
 ) -> dict[str, TopicPartitions]:
     targets = assign({m: member.topics for m, member in members.items()}, topics, group.targets)
-    for member_id, target in paced(targets.items()):
+    for member_id, target in targets.items():
         if target != group.targets.get(member_id):
             turn.append(group.target_record(member_id, target))
     return targets

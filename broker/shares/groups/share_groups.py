@@ -145,7 +145,7 @@ class ShareGroups:
             if is_wanted(topic.name, index)
         )
         states = await _call(self._states.read_summary, keys, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        return {key: state for key, state in paced(states.items()) if state is not None}
+        return {key: state for key, state in states.items() if state is not None}
 
     async def reset(self, group_id: str, start_offsets: Mapping[ShareKey, int | None]) -> None:
         """Replace states with empty ones. With None, share.auto.offset.reset decides again.
@@ -156,18 +156,14 @@ class ShareGroups:
 
     async def _reset(self, group_id: str, start_offsets: Mapping[ShareKey, int | None]) -> None:
         names = self._groups.topics_view().names
-        topics = frozenset(
-            names[key.topic_id] for key in paced(start_offsets) if key.topic_id in names
-        )
+        topics = frozenset(names[key.topic_id] for key in start_offsets if key.topic_id in names)
         work = StateWork()
         while work.reset_epoch is None:  # twice if a deletion is unfinished
             work = await self._groups.ask(PlanReset(group_id, topics))
             await self._carry_out(group_id, work)
         # A delayed reset of a deleted group with the same id may have left a higher state epoch.
         stored = await _call(self._states.read_summary, start_offsets)
-        state_epoch = max(
-            [work.reset_epoch, *(s.state_epoch + 1 for s in paced(stored.values()) if s)]
-        )
+        state_epoch = max([work.reset_epoch, *(s.state_epoch + 1 for s in stored.values() if s)])
         await _call(
             lambda key: self._states.initialize(key, state_epoch, start_offsets[key]), start_offsets
         )

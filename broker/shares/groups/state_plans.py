@@ -121,7 +121,7 @@ def _initializations(
     """
     return {
         topic_id: (range(topic.planned_count), 0 if topic.initialized_count else None)
-        for topic_id, topic in paced(topics.items())
+        for topic_id, topic in topics.items()
         if view.names.get(topic_id) in names
     }
 

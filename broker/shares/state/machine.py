@@ -136,8 +136,9 @@ class ShareStateMachine:
             case _:
                 assert_never(record)
 
-    def replay_end(self, producer_id: int, *, is_commit: bool) -> None:
+    def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
         """No record of this topic belongs to a transaction."""
+        return False
 
     def loaded(self, moment: Moment) -> None:
         """There are no deadlines to start."""

@@ -144,7 +144,7 @@ class ClassicGroup(Group):
         """After loading, treat all stored members as alive until their sessions expire."""
         if self.stored is None:
             return
-        for stored in paced(self.stored.members):
+        for stored in self.stored.members:
             member = Member.of_stored(stored, self.stored.protocol)
             self.add(member)
             member.refresh(now_ms)
@@ -280,7 +280,7 @@ class ClassicGroup(Group):
         }
         check(bool(common), "members without a common protocol", group_id=self.group_id)
         votes: Counter[str] = Counter()
-        for member in paced(self.members.values()):
+        for member in self.members.values():
             for name, _ in member.protocols:
                 if name in common:
                     votes[name] += 1
@@ -379,7 +379,7 @@ class ClassicGroup(Group):
                 member.metadata(protocol),
                 self.assignments.get(member.member_id, b"") if protocol is not None else b"",
             )
-            for member in paced(self.members.values())
+            for member in self.members.values()
         )
         return GroupDescription(
             self.group_id, self.state.value, self.protocol_type or "", protocol or "", members

@@ -25,7 +25,6 @@ from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import paced
 
 PENDING_MAX = 10_000
 """The limit for ids of one group that were sent out but have not joined.
@@ -163,7 +162,7 @@ def _replace_static(
                 stored.protocol,
                 group.assignments.get(former_id if other is member else other.member_id, b""),
             )
-            for other in paced(group.members.values())
+            for other in group.members.values()
         ),
     )
     turn.append(GroupRecord(group.group_id, replaced))

@@ -49,7 +49,7 @@ def prepare_rebalance(
     if group.state is GroupState.EMPTY:
         join_round.delay_ms = settings.initial_rebalance_delay_ms
         join_round.deadline_ms = min(now_ms + join_round.delay_ms, limit_ms)
-    for member in paced(group.members.values()):
+    for member in group.members.values():
         if member.sync_ticket is not None:
             turn.respond(member.sync_ticket, rebalancing())
             member.sync_ticket = None
@@ -84,7 +84,7 @@ def maybe_complete_join(group: ClassicGroup, turn: Turn[Record]) -> bool:
 def _complete_join(group: ClassicGroup, join_round: JoinRound, turn: Turn[Record]) -> bool:
     now_ms = turn.moment.now_ms
     late = [m for m in group.members.values() if not m.has_joined and not m.is_static]
-    for member in paced(late):
+    for member in late:
         group.remove(member)
     if late:
         turn.note(
@@ -112,7 +112,7 @@ def _complete_join(group: ClassicGroup, join_round: JoinRound, turn: Turn[Record
             f"group {group.group_id}: generation {stored.generation} has {len(stored.members)} "
             f"members, protocol {protocol}, leader {stored.leader_id}"
         )
-    for member in paced(group.members.values()):
+    for member in group.members.values():
         if member.join_ticket is not None:
             turn.respond(member.join_ticket, joined_response(stored, member.member_id))
             member.join_ticket = None
@@ -153,7 +153,7 @@ def joined_response(
     if member_id == stored.leader_id:
         members = tuple(
             JoinedMember(member.member_id, member.instance_id, member.subscription)
-            for member in paced(stored.members)
+            for member in stored.members
         )
     return JoinResult(
         member_id=member_id,
@@ -176,7 +176,7 @@ def remove_members(
 ) -> None:
     """Remove members, and respond to their waiting requests with UNKNOWN_MEMBER_ID."""
     was_changed = False
-    for member in paced(members):
+    for member in members:
         was_changed = True
         if member.join_ticket is not None:
             turn.respond(member.join_ticket, unknown_member())

@@ -10,7 +10,6 @@ from typing import Final
 
 from broker.coordinators.groups.stored import GroupPart
 from broker.coordinators.runtime.machine import VERSION, read_version
-from ottla.core.slicing import paced
 from ottla.protocol.messages.group_metadata_key import GroupMetadataKey
 from ottla.protocol.messages.group_metadata_value import GroupMetadataValue, MemberMetadata
 
@@ -66,7 +65,7 @@ class StoredGroup:
             names_bytes(m.member_id, m.instance_id, m.client_id)
             + len(m.subscription)
             + len(m.assignment)
-            for m in paced(self.members)
+            for m in self.members
         )
 
     @property
@@ -124,7 +123,7 @@ def _encode_group(group: StoredGroup) -> bytes:
                 subscription=member.subscription,
                 assignment=member.assignment,
             )
-            for member in paced(group.members)
+            for member in group.members
         ],
     )
     return VERSION.pack(_VALUE) + value.encode(_VALUE)
@@ -154,6 +153,6 @@ def _decode_group(data: bytes) -> StoredGroup:
                 subscription=member.subscription,
                 assignment=member.assignment,
             )
-            for member in paced(value.members)
+            for member in value.members
         ),
     )

@@ -12,7 +12,7 @@ from broker.coordinators.groups.consumer.mixed_subscriptions import assign_mixed
 from broker.coordinators.groups.consumer.records import StoredRegex, StoredSubscriber
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.modern.records import TopicPartitions
-from broker.coordinators.runtime.partitions import by_topic, in_order
+from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import paced
 
@@ -42,7 +42,7 @@ def assign(
     @cache  # most members have the same subscription
     def topic_ids(names: tuple[str, ...], regex: str) -> frozenset[Uuid]:
         names += regexes[regex].topics if regex else ()
-        topics = dict(view.topics[name] for name in paced(names) if name in view.topics)
+        topics = dict(view.topics[name] for name in names if name in view.topics)
         counts.update(topics)
         return frozenset(topics)
 
@@ -81,11 +81,11 @@ def assign_ranges(
     for topic_id, member_ids in subscribers.items():
         share, longer = divmod(partition_counts.get(topic_id, 0), len(member_ids))
         start = 0
-        for place, member_id in paced(enumerate(member_ids)):
+        for place, member_id in enumerate(member_ids):
             end = start + share + (place < longer)
             assigned[member_id].update((topic_id, index) for index in paced(range(start, end)))
             start = end
-    return {member_id: frozenset(partitions) for member_id, partitions in paced(assigned.items())}
+    return {member_id: frozenset(partitions) for member_id, partitions in assigned.items()}
 
 
 def assign_uniformly(
@@ -111,18 +111,18 @@ def assign_uniformly(
     kept = {
         member_id: [
             (topic_id, index)
-            for topic_id, indexes in by_topic(previous.get(member_id, ()))
-            for index in paced(indexes)
+            for topic_id, indexes in by_topic(paced(previous.get(member_id, ())))
+            for index in indexes
             if topic_id in subscriptions[member_id] and index < partition_counts.get(topic_id, 0)
         ]
-        for member_id in paced(sorted(subscriptions))
+        for member_id in sorted(subscriptions)
     }
-    if len(set(paced(subscriptions.values()))) > 1:
+    if len(set(subscriptions.values())) > 1:
         return assign_mixed(subscriptions, partition_counts, kept)
     topic_ids = next(iter(subscriptions.values()), frozenset())
     partitions = [
         (topic_id, index)
-        for topic_id in in_order(topic_ids)
+        for topic_id in sorted(topic_ids)
         for index in paced(range(partition_counts.get(topic_id, 0)))
     ]
     return _assign_equally(partitions, kept)
@@ -135,11 +135,11 @@ def _assign_equally(
 
     `kept` has the partitions of each member, sorted too.
     """
-    owned = {partition for its in kept.values() for partition in paced(its)}
+    owned = {partition for its in kept.values() for partition in its}
     free = [partition for partition in paced(partitions) if partition not in owned]
     capacity: dict[str, int] = {}
     share, longer = divmod(len(partitions), max(len(kept), 1))
-    for place, (member_id, its) in paced(enumerate(kept.items())):
+    for place, (member_id, its) in enumerate(kept.items()):
         quota = share + (longer > 0)
         free += its[quota:]
         del its[quota:]
@@ -151,5 +151,5 @@ def _assign_equally(
     rest = iter(free)
     return {
         member_id: frozenset(paced(chain(its, islice(rest, capacity[member_id]))))
-        for member_id, its in paced(kept.items())
+        for member_id, its in kept.items()
     }

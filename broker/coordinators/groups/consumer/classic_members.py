@@ -132,7 +132,7 @@ def _identify(
 def _check_protocols(group: ConsumerGroup, request: JoinRequest, known_id: str) -> None:
     """Check that all classic members share a protocol, in case the group becomes a classic one."""
     common = {name for name, _ in request.protocols}
-    for other_id, member in paced(group.members.items()):
+    for other_id, member in group.members.items():
         if member.classic is not None and other_id != known_id:
             common &= {name for name, _ in member.classic.protocols}
     if not common:
@@ -189,7 +189,7 @@ def decide_heartbeat(
     is_due = epoch > current.member_epoch or current.state is MemberState.UNREVOKED_PARTITIONS
     if not is_due and current.state is MemberState.UNRELEASED_PARTITIONS:
         missing = group.targets.get(member_id, frozenset()) - current.assigned
-        is_due = any(group.is_free(member_id, partition) for partition in paced(missing))
+        is_due = any(group.is_free(member_id, partition) for partition in missing)
     if not is_due:
         turn.respond(ticket, None)
         return
@@ -248,7 +248,7 @@ def to_ids(partitions: Iterable[tuple[str, int]], view: TopicsView) -> TopicPart
     """Replace topic names by ids. Partitions that the cluster does not have are left out."""
     return frozenset(
         (view.topics[topic][0], index)
-        for topic, index in paced(partitions)
+        for topic, index in partitions
         if topic in view.topics and 0 <= index < view.topics[topic][1]
     )
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum
-from itertools import chain
 
 from broker.coordinators.groups.classic.subscriptions import CONSUMER_PROTOCOL
 from broker.coordinators.groups.consumer.records import (
@@ -21,6 +21,7 @@ from broker.coordinators.groups.modern.records import (
     CurrentRecord,
     MemberState,
     ModernRecord,
+    TopicPartitions,
 )
 from broker.coordinators.groups.requests import CommitRequest
 from broker.coordinators.runtime.deadlines import earlier
@@ -51,7 +52,8 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
 
     __slots__ = (
         "assigned_since",
-        "holder_counts",
+        "extra_holders",
+        "held",
         "may_be_classic",
         "pending",
         "regexes",
@@ -66,14 +68,16 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
         self.regexes: dict[str, StoredRegex] = {}
-        self.assigned_since: dict[str, dict[tuple[Uuid, int], int]] = {}
-        """For each member, the epoch in which it received each partition that it has not given up.
+        self.assigned_since: dict[str, dict[int, TopicPartitions]] = {}
+        """The partitions that each member has not given up, by the epoch in which it received them.
 
         After a reload, the epoch may be later than the real one. The coordinator then refuses a
         commit with an older epoch, and the client retries it."""
-        self.holder_counts: dict[tuple[Uuid, int], int] = {}
-        """How many members have each partition in `assigned_since`. It is a count because a log
-        that is compacted may name the next owner before the former one gives the partition up."""
+        self.held: set[tuple[Uuid, int]] = set()
+        """All partitions in `assigned_since`."""
+        self.extra_holders: Counter[tuple[Uuid, int]] = Counter()
+        """How many members besides the first have a partition. Usually empty, but a compacted log
+        may name the next owner before the former one gives the partition up."""
         self.view_version = -1
         """The version of the topics with which the hash was last compared. Not in the log."""
         self.pending: dict[str, int] = {}
@@ -83,31 +87,36 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
         """Whether to check if any member of the consumer protocol is left. Not in the log."""
 
     def replay(self, record: ModernRecord, *, is_live: bool = True) -> None:
-        super().replay(record)
         match record:
             case CurrentRecord():
-                self._note_partitions(record.member_id, record.value)
+                self._note_partitions(record.member_id, record.value or self.NEW_MEMBER)
             case RegexRecord():
                 put(self.regexes, record.regex, record.value)
+        super().replay(record)
 
-    def _note_partitions(self, member_id: str, current: StoredCurrent | None) -> None:
-        before, counts = self.assigned_since.pop(member_id, {}), self.holder_counts
-        if current is not None:
-            epoch = max(current.member_epoch, current.previous_epoch)  # -2 if away
-            since = self.assigned_since[member_id] = {}
-            for partition in paced(chain(current.assigned, current.pending_revocation)):
-                if partition not in before:
-                    counts[partition] = counts.get(partition, 0) + 1
-                since[partition] = before.pop(partition, epoch)
-        for partition in paced(before):
-            counts[partition] -= 1
-            if not counts[partition]:
-                del counts[partition]
+    def _note_partitions(self, member_id: str, following: StoredCurrent) -> None:
+        """Uses operations on whole sets, since one member may have 100,000 partitions."""
+        before, after = _held_by(self.current(member_id)), _held_by(following)
+        gained, lost = after - before, before - after
+        earlier_epochs = self.assigned_since.get(member_id, {}).items()
+        since = {epoch: kept for epoch, some in earlier_epochs if (kept := some & after)}
+        if gained:
+            epoch = max(following.member_epoch, following.previous_epoch)  # -2 if away
+            since[epoch] = since[epoch] | gained if epoch in since else gained
+        put(self.assigned_since, member_id, since or None)
+        still_held = lost.intersection(self.extra_holders)
+        self.extra_holders -= Counter(still_held)
+        self.extra_holders.update(gained & self.held)
+        self.held -= lost
+        self.held.update(gained, still_held)
 
     def is_free(self, member_id: str, partition: tuple[Uuid, int]) -> bool:
         """Whether no other member has the partition, or must still give it up."""
-        is_own = partition in self.assigned_since.get(member_id, ())
-        return self.holder_counts.get(partition, 0) == is_own
+        if partition not in self.held:
+            return True
+        current = self.current(member_id)
+        is_own = partition in current.assigned or partition in current.pending_revocation
+        return is_own and partition not in self.extra_holders
 
     def partitions_of(
         self, member_id: str, name_of: Callable[[Uuid], str | None]
@@ -144,11 +153,16 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
 
     def _has_had_since(self, request: CommitRequest) -> bool:
         since = self.assigned_since.get(request.member_id, {})
-        epochs = (since.get((one.topic_id, one.partition)) for one in paced(request.offsets))
-        return all(epoch is not None and epoch <= request.generation for epoch in epochs)
+        had = NOTHING.union(*(some for epoch, some in since.items() if epoch <= request.generation))
+        return all((one.topic_id, one.partition) in had for one in paced(request.offsets))
 
     def _is_classic(self, member_id: str) -> bool:
         return self.members[member_id].classic is not None
+
+
+def _held_by(current: StoredCurrent) -> TopicPartitions:
+    revoked = current.pending_revocation
+    return current.assigned | revoked if revoked else current.assigned
 
 
 def subscribed_names(
@@ -159,5 +173,5 @@ def subscribed_names(
     for member in paced(members.values()):
         names.update(member.topics)
     for regex in {member.regex for member in members.values()} & regexes.keys():
-        names.update(paced(regexes[regex].topics))
+        names.update(regexes[regex].topics)
     return names

@@ -16,7 +16,6 @@ from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Turn
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import paced
 
 
 def decide_heartbeat(
@@ -177,7 +176,7 @@ def check_leaving(group: ConsumerGroup, request: ConsumerHeartbeat, turn: Turn[R
 def restore_deadlines(group: ConsumerGroup, now_ms: int, settings: GroupSettings) -> None:
     """After loading, give every member a whole session time-out."""
     group.may_be_classic = bool(group.members)
-    for member_id, member in paced(group.members.items()):
+    for member_id, member in group.members.items():
         session_ms = settings.consumer_session_timeout_ms
         if member.classic is not None:
             session_ms = member.classic.session_timeout_ms

@@ -40,7 +40,6 @@ from broker.coordinators.groups.requests import (
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import paced
 
 
 class ConsumerKind(GroupKind[ConsumerGroup]):
@@ -190,7 +189,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
                 current.assigned,
                 group.targets.get(member_id, NOTHING),
             )
-            for member_id, subscriber in paced(group.members.items())
+            for member_id, subscriber in group.members.items()
         ]
         description = ConsumerGroupDescription(
             group_id,

@@ -133,7 +133,7 @@ def downgrade(
         return None
     classic = ClassicGroup(group.group_id)
     classic.protocol_type = CONSUMER_PROTOCOL
-    for member_id, subscriber in paced(remaining.items()):
+    for member_id, subscriber in remaining.items():
         if subscriber.classic is None:
             return None
         member = Member(

@@ -38,7 +38,6 @@ def assign_mixed(
     owners = {partition: member_id for member_id, its in kept.items() for partition in paced(its)}
 
     def urgency(topic_id: Uuid) -> tuple[float, int, int, int]:
-        pause()
         count = len(subscribers[topic_id])
         high, low = (int.from_bytes(half, signed=True) for half in (topic_id[:8], topic_id[8:]))
         return -partition_counts.get(topic_id, 0) / count, count, high, low
@@ -60,7 +59,7 @@ def assign_mixed(
     assigned: dict[str, set[tuple[Uuid, int]]] = {member_id: set() for member_id in kept}
     for partition, member_id in paced(owners.items()):
         assigned[member_id].add(partition)
-    return {member_id: frozenset(its) for member_id, its in paced(assigned.items())}
+    return {member_id: frozenset(its) for member_id, its in assigned.items()}
 
 
 def _even_out(
@@ -75,7 +74,7 @@ def _even_out(
     if loads[ranked[-1]] - loads[ranked[0]] <= 1:
         return False
     has: dict[str, list[int]] = {member_id: [] for member_id in members}
-    for index in paced(range(partition_count)):
+    for index in range(partition_count):
         has[owners[topic_id, index]].append(index)
     was_moved = False
     receivers = _least_loaded(ranked, loads)

@@ -26,7 +26,6 @@ from broker.coordinators.groups.modern.records import (
 from broker.coordinators.runtime.partitions import by_topic
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
-from ottla.core.slicing import paced
 from ottla.protocol.messages.consumer_group_current_member_assignment_key import (
     ConsumerGroupCurrentMemberAssignmentKey,
 )
@@ -167,8 +166,8 @@ def _write_current(current: StoredCurrent) -> ConsumerGroupCurrentMemberAssignme
         current.member_epoch,
         current.previous_epoch,
         int(current.state),
-        [CurrentTopicPartitions(*topic) for topic in paced(by_topic(current.assigned))],
-        [CurrentTopicPartitions(*topic) for topic in paced(by_topic(current.pending_revocation))],
+        [CurrentTopicPartitions(*topic) for topic in by_topic(current.assigned)],
+        [CurrentTopicPartitions(*topic) for topic in by_topic(current.pending_revocation)],
     )
 
 
@@ -215,7 +214,7 @@ FORMAT: Final = Schemas(
             ConsumerGroupTargetAssignmentMemberKey,
             ConsumerGroupTargetAssignmentMemberValue,
             lambda target: ConsumerGroupTargetAssignmentMemberValue(
-                [TargetTopicPartitions(*topic) for topic in paced(by_topic(target))]
+                [TargetTopicPartitions(*topic) for topic in by_topic(target)]
             ),
             lambda value: flatten(value.topic_partitions),
         ),

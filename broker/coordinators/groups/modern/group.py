@@ -187,7 +187,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         """Return the members whose session has expired, or whose next step is overdue."""
         return [
             member_id
-            for member_id in paced({**self.members, **self.currents, **self.targets})
+            for member_id in {**self.members, **self.currents, **self.targets}
             if self.sessions.get(member_id, now_ms + 1) <= now_ms
             or self.revocations.get(member_id, now_ms + 1) <= now_ms
         ]

@@ -16,7 +16,6 @@ from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
 from broker.coordinators.groups.stored import GroupPart
 from broker.coordinators.runtime.machine import VERSION, read_version
 from ottla.core.identifiers import Uuid
-from ottla.core.slicing import paced
 
 TopicPartitions: TypeAlias = frozenset[tuple[Uuid, int]]
 NOTHING: Final[TopicPartitions] = frozenset()
@@ -159,6 +158,4 @@ def _fields(instance: Any) -> list[Any]:
 
 def flatten(topics: Iterable[Any]) -> TopicPartitions:
     """The inverse of `by_topic`, for messages with the fields `topic_id` and `partitions`."""
-    return frozenset(
-        (topic.topic_id, index) for topic in topics for index in paced(topic.partitions)
-    )
+    return frozenset((topic.topic_id, index) for topic in topics for index in topic.partitions)

@@ -56,7 +56,7 @@ def assign(
                 owners[task] = member
             else:
                 holders[task].append(member)
-    for task, member in paced(owners.items()):
+    for task, member in owners.items():
         holders[task].append(member)
     loads = dict.fromkeys(_interleaved(threads), 0)
     active: dict[Task, str] = {}
@@ -70,16 +70,14 @@ def assign(
         capacity.fill(tasks)
         active |= capacity.placed
     targets: dict[str, list[TaskCopy]] = {member: [] for member in processes}
-    for task, member in paced(active.items()):
+    for task, member in active.items():
         targets[member].append((task, ACTIVE))
-    placed = {task: [active[task]] for task in paced(stateful)}
+    placed = {task: [active[task]] for task in stateful}
     for domains in ({member: zones[process] for member, process in processes.items()}, processes):
-        for task, member in paced(
-            place_standbys(placed, standby_replicas, holders, domains, loads)
-        ):
+        for task, member in place_standbys(placed, standby_replicas, holders, domains, loads):
             placed[task].append(member)
             targets[member].append((task, STANDBY))
-    return {member: frozenset(copies) for member, copies in paced(targets.items())}
+    return {member: frozenset(copies) for member, copies in targets.items()}
 
 
 def _interleaved(threads: Mapping[str, list[str]]) -> list[str]:
@@ -96,16 +94,14 @@ def _follow_state(
     offsets: Mapping[str, TaskOffsets],
 ) -> None:
     moving = [task for task in tasks if task not in capacity.placed]
-    copies = [(task, member) for task in paced(moving) for member in holders.get(task, ())]
+    copies = [(task, member) for task in moving for member in holders.get(task, ())]
     for task, member in copies:
         capacity.offer(task, member)
     for task, member in copies:
         capacity.offer_to_process(task, processes[member])
     left = {task for task in moving if task not in capacity.placed}
     stored = [
-        (-sums[t], t, process)
-        for process, sums in paced(offsets.items())
-        for t in sums.keys() & left
+        (-sums[t], t, process) for process, sums in offsets.items() for t in sums.keys() & left
     ]
     for _, task, process in sorted(stored):
         capacity.offer_to_process(task, process)

@@ -27,7 +27,6 @@ from broker.coordinators.groups.streams.records import (
 )
 from broker.coordinators.groups.streams.topology import TaskCopy, TaskOffsets, Topology
 from ottla.core.identifiers import Uuid
-from ottla.core.slicing import paced
 
 NO_TOPOLOGY: Final = Topology(0, ())
 
@@ -96,7 +95,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
         group.members = dict(self.members)
         group.targets = dict(self.targets)
         group.currents = dict(self.currents)
-        for record in paced(records):
+        for record in records:
             group.replay(record)
         return group
 
@@ -152,7 +151,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
 
     def _has_had_since(self, request: CommitRequest) -> bool:
         active_since = self.current(request.member_id).active_since
-        for offset in paced(request.offsets):
+        for offset in request.offsets:
             reader = self.topology.readers.get(offset.topic)
             if reader is None:
                 return False

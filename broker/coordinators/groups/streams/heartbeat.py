@@ -34,7 +34,6 @@ from broker.coordinators.groups.streams.topology import Task, Topology
 from broker.coordinators.groups.streams_settings import StreamsRules
 from broker.coordinators.runtime.machine import Turn
 from ottla.core.config_spec import shown
-from ottla.core.slicing import paced
 
 
 def decide_heartbeat(
@@ -218,14 +217,14 @@ def target_records(
     offsets = {processes[m]: sums for m, sums in group.unstored.task_offsets.items() if sums}
     zones = {
         member.process_id: repr([tag for tag in member.tags if tag[0] in rules.zone_tags])
-        for member in paced(group.members.values())
+        for member in group.members.values()
     }
     targets = assign(
         processes, stateful, stateless, rules.standby_replicas, group.targets, offsets, zones
     )
     records: list[ModernRecord] = [
         group.target_record(member_id, target)
-        for member_id, target in paced(targets.items())
+        for member_id, target in targets.items()
         if target != group.targets.get(member_id)
     ]
     return [*records, group.target_epoch_record(group.group_epoch)]

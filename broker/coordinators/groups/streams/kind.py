@@ -23,7 +23,6 @@ from broker.coordinators.groups.streams.requests import (
 )
 from broker.coordinators.groups.streams_settings import StreamsRules
 from broker.coordinators.runtime.machine import Ticket, Turn
-from ottla.core.slicing import paced
 
 
 class StreamsKind(GroupKind[StreamsGroup]):
@@ -38,7 +37,7 @@ class StreamsKind(GroupKind[StreamsGroup]):
 
     def restore(self, group: StreamsGroup, now_ms: int) -> None:
         rules = self._rules(group.group_id)
-        for member_id in paced(group.members):
+        for member_id in group.members:
             heartbeat.set_deadlines(group, member_id, rules, now_ms)
         group.expire_unknown_members(now_ms)
 

@@ -14,7 +14,6 @@ from broker.coordinators.groups.modern.records import MemberState
 from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.records import CurrentTasks
 from broker.coordinators.groups.streams.topology import ACTIVE, NO_TASKS, STANDBY, TaskCopy, Tasks
-from ottla.core.slicing import paced
 
 
 def next_tasks(
@@ -35,7 +34,7 @@ def next_tasks(
     assigned = (following.assigned - _as_standby(following.assigned)) | demoted
     active_since = {
         task: current.active_since.get(task, following.member_epoch)
-        for task, role in paced(assigned | following.pending_revocation)
+        for task, role in assigned | following.pending_revocation
         if role == ACTIVE
     }
     # If the epoch stays, the member may still not have received it.
@@ -54,7 +53,7 @@ def as_granted(owned: Tasks | None, current: CurrentTasks) -> Tasks | None:
 
 def _as_standby(tasks: Tasks) -> Tasks:
     """Return a standby copy for each active task."""
-    return frozenset((task, STANDBY) for task, role in paced(tasks) if role == ACTIVE)
+    return frozenset((task, STANDBY) for task, role in tasks if role == ACTIVE)
 
 
 def _taken(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskCopy]:
@@ -64,8 +63,8 @@ def _taken(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskCopy]:
         return taken
     process_id = group.members[member_id].process_id
     active = {one for one in wanted if one[1] == ACTIVE}
-    any_role = wanted | {(task, not role) for task, role in paced(wanted)}
-    for other_id, other in paced(group.members.items()):
+    any_role = wanted | {(task, not role) for task, role in wanted}
+    for other_id, other in group.members.items():
         if other_id != member_id:
             current = group.current(other_id)
             conflicts = any_role if other.process_id == process_id else active

@@ -102,7 +102,7 @@ class _Loads:
         self.counts = counts
         self._domains = domains
         self._members: dict[str, list[tuple[int, str]]] = {}
-        for member, count in paced(counts.items()):
+        for member, count in counts.items():
             insort(self._members.setdefault(domains[member], []), (count, member))
         self._firsts = sorted(members[0] for members in self._members.values())
         """The lightest member of each domain."""

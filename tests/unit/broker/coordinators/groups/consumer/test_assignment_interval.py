@@ -81,7 +81,7 @@ def test_a_partition_stays_held_if_the_log_names_its_next_owner_first() -> None:
     assert group.is_free("next", partition)
     assert not group.is_free("third", partition)
     group.replay(group.current_record("next", replace(owning, assigned=NOTHING)))
-    assert group.holder_counts == {}
+    assert (group.held, group.extra_holders, group.assigned_since) == (set(), {}, {})
 
 
 @in_loop
