@@ -84,7 +84,7 @@ class TopicAdmin:
 
     def _check_configs(self, topic: pb.NewTopic) -> None:
         """The metadata log also stores refused commands, and a refused value may be a password."""
-        for name, value in paced(topic.configs.items()):
+        for name, value in topic.configs.items():
             if (fault := topic_config_fault(name, value)) is not None:
                 # As in the controller, a fault of the name comes first.
                 known = self._cache.state.topic_ids
@@ -151,7 +151,7 @@ class TopicAdmin:
                 -1,
                 {},
             )
-            for name, result in paced(zip(names, results, strict=True))
+            for name, result in zip(names, results, strict=True)
         ]
 
     async def _delete(self, topics: list[pb.TopicName], timeout_ms: int) -> list[pb.TopicResult]:
@@ -166,10 +166,10 @@ class TopicAdmin:
         if not outcome.repeated:
             return results
         # This broker may not have known a topic. Its deletion is then the only trace.
-        deleted = [*self._cache.state.deleted_topics.values()]
-        for topic in paced(takewhile(lambda one: one.topic_id != latest, reversed(deleted))):
+        deleted = self._cache.state.deleted_topics.values()
+        for topic in takewhile(lambda one: one.topic_id != latest, reversed(deleted)):
             gone[topic.topic_id] = topic.name
-        by_name = {name: topic_id for topic_id, name in paced(gone.items())}
+        by_name = {name: topic_id for topic_id, name in gone.items()}
         for position, result in enumerate(results):
             topic_id = result.topic_id or by_name.get(result.name, b"")
             if result.error_code in _NOT_FOUND and topic_id in gone:
@@ -189,7 +189,7 @@ class TopicAdmin:
                 ],
                 assigned=topic.assignments is not None,
             )
-            for topic in paced(topics)
+            for topic in topics
         ]
         command = pb.Command(
             create_partitions=pb.CreatePartitions(topics=messages, validate_only=validate_only)
@@ -234,13 +234,13 @@ def _new_topic_message(topic: NewTopic, topic_id: Uuid) -> pb.NewTopic:
     INVALID_REPLICA_ASSIGNMENT if the assignment leaves out partitions. INVALID_CONFIG if a setting
     has no value, or one that is too long.
     """
-    missing = [name for name, value in paced(topic.configs.items()) if value is None]
+    missing = [name for name, value in topic.configs.items() if value is None]
     if missing:
         raise ProtocolError(
             ErrorCode.INVALID_CONFIG,
             f"{shown(missing[0])} has no value (null): give it one, or leave the setting out",
         )
-    given = {name: value for name, value in paced(topic.configs.items()) if value is not None}
+    given = {name: value for name, value in topic.configs.items() if value is not None}
     check_values(given)  # first, since a long value takes long to parse
     configs = canonical_topic_configs(given)
     assignments = topic.assignments or {}

@@ -49,7 +49,7 @@ class ArchiveAdmin:
         """Raise the floors of partitions, which are named by topic id and index."""
         for part in in_parts([*floors.items()]):
             message = pb.RaiseArchiveFloors()
-            for (topic_id, index), offset in paced(part):
+            for (topic_id, index), offset in part:
                 message.floors.add(topic_id=topic_id, index=index, offset=offset)
             await self._execute(pb.Command(raise_archive_floors=message), timeout_ms)
 

@@ -183,7 +183,7 @@ async def _attempt(
 
 def repeated(names: Iterable[str]) -> frozenset[str]:
     """The names that occur more than once."""
-    return frozenset(name for name, count in paced(Counter(paced(names)).items()) if count > 1)
+    return frozenset(name for name, count in Counter(paced(names)).items() if count > 1)
 
 
 def bounded_timeout(timeout_ms: int) -> int:

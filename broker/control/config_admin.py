@@ -82,7 +82,7 @@ class ConfigAdmin:
                 replace_all=replace_all,
             )
         )
-        for change in paced(changes):
+        for change in changes:
             command.alter_configs.changes.append(self._message(resource_type, change))
         response = await self._commands.execute(
             command, timeout_ms, wait_for_brokers=not validate_only
@@ -94,7 +94,7 @@ class ConfigAdmin:
     def _message(self, resource_type: str, change: ConfigChange) -> pb.ConfigChange:
         value = change.value or ""
         check_values({change.key: value})  # first, since a long value takes long to parse
-        pause(len(value) // 256)
+        pause(1 + len(value) // 256)
         spec = _SPECS.get(resource_type, {}).get(change.key)
         if spec is not None and change.operation is ConfigOperation.SET:
             value = spec.canonical(value)
@@ -142,7 +142,7 @@ class FeatureAdmin:
             update_features=pb.UpdateFeatures(
                 updates=[
                     pb.FeatureUpdate(name=name, level=level, downgrade=downgrade)
-                    for name, level, downgrade in paced(wanted)
+                    for name, level, downgrade in wanted
                     if name not in FOLLOWING and (downgrade or IMPLIED.get(name) != level)
                 ],
                 validate_only=validate_only,
@@ -160,8 +160,8 @@ class FeatureAdmin:
 
         A higher level satisfies an upgrade: for release 4.2, Kafka's tool asks for share.version 1.
         """
-        wanted = {name: level for name, level, _ in paced(updates)}
-        downgraded = {name for name, _, downgrade in paced(updates) if downgrade}
+        wanted = {name: level for name, level, _ in updates}
+        downgraded = {name for name, _, downgrade in updates if downgrade}
         for name, level in following_levels({**self._cache.state.features, **wanted}).items():
             lowest = level if name in downgraded else min(level, 1)
             if not lowest <= wanted.get(name, level) <= level:
@@ -192,7 +192,7 @@ class QuotaAdmin:
     ) -> list[tuple[ErrorCode, str | None]]:
         """Return (code, message) for each entity, in their order; REQUEST_TIMED_OUT."""
         command = pb.Command(alter_quotas=pb.AlterQuotas(validate_only=validate_only))
-        for entity, changes in paced(wanted):  # in place: a constructor copies all in one step
+        for entity, changes in wanted:  # in place: a constructor copies all in one step
             command.alter_quotas.entities.add(
                 entity=quota_entity_message(entity),
                 changes=[
@@ -205,7 +205,4 @@ class QuotaAdmin:
         if not validate_only:
             with contextlib.suppress(ProtocolError):
                 await self._cache.wait_offset(response.offset, OWN_METADATA_MS)
-        return [
-            (ErrorCode(one.error_code), one.message or None)
-            for one in paced(response.result.quotas)
-        ]
+        return [(ErrorCode(one.error_code), one.message or None) for one in response.result.quotas]

@@ -69,7 +69,7 @@ class PartitionAdmin:
         )
         outcome = await self._execute(command, timeout_ms)
         if outcome.repeated:
-            for result in paced(outcome.result.partitions):
+            for result in outcome.result.partitions:
                 if result.error_code == ErrorCode.NO_REASSIGNMENT_IN_PROGRESS:
                     result.error_code = 0  # an earlier attempt cancelled it
         return _results(outcome)
@@ -100,7 +100,7 @@ class PartitionAdmin:
         )
         outcome = await self._execute(command, timeout_ms)
         if outcome.repeated:
-            for result in paced(outcome.result.partitions):
+            for result in outcome.result.partitions:
                 if result.error_code == ErrorCode.ELECTION_NOT_NEEDED:
                     result.error_code = 0  # an earlier attempt did it
         return _results(outcome)

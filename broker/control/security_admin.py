@@ -58,7 +58,7 @@ class AclAdmin:
         """Add entries. One that exists already is a success."""
         results: list[AclResult] = []
         for part in in_parts(acls):
-            command = pb.CreateAcls(acls=map(acl_message, paced(part)))
+            command = pb.CreateAcls(acls=map(acl_message, part))
             results += await self._execute(pb.Command(create_acls=command), len(part), timeout_ms)
         return results
 
@@ -70,7 +70,7 @@ class AclAdmin:
         """
         results: list[AclResult] = []
         for part in _parts(filters, len(self._cache.state.acls)):
-            command = pb.DeleteAcls(filters=map(acl_filter_message, paced(part)))
+            command = pb.DeleteAcls(filters=map(acl_filter_message, part))
             results += await self._execute(pb.Command(delete_acls=command), len(part), timeout_ms)
         return results
 
@@ -87,7 +87,7 @@ class AclAdmin:
                 one.message or None,
                 tuple(map(acl_from_message, paced(one.acls))),
             )
-            for one in paced(outcome.result.items)
+            for one in outcome.result.items
         ]
 
 
@@ -98,7 +98,7 @@ def _parts(filters: Sequence[AclFilter], entries: int) -> Iterator[Sequence[AclF
     """
     part: list[AclFilter] = []
     comparisons = 0
-    for wanted in paced(filters):
+    for wanted in filters:
         cost = 1 if wanted.only_match() is not None else entries
         if part and (comparisons + cost > COMPARISONS_MAX or len(part) == PART_ITEMS_MAX):
             yield part
@@ -164,9 +164,7 @@ class UserAdmin:
             (user, int(mechanism)): credential
             for (user, mechanism), credential in self._cache.state.scram_credentials.items()
         }
-        return {
-            one.user for one in paced(alteration.deletions) if (one.user, one.mechanism) in known
-        } | {
+        return {one.user for one in alteration.deletions if (one.user, one.mechanism) in known} | {
             one.user
             for one in paced(alteration.upsertions)
             if known.get((one.user, one.mechanism)) != scram_credential_from_message(one)
@@ -177,12 +175,10 @@ def _results(
     alteration: pb.AlterScramCredentials, outcome: CommandOutcome
 ) -> dict[str, tuple[ErrorCode, str | None]]:
     """All items of a user have the same result."""
-    users = [one.user for one in paced(alteration.upsertions)] + [
-        one.user for one in paced(alteration.deletions)
-    ]
+    users = [one.user for one in alteration.upsertions] + [one.user for one in alteration.deletions]
     return {
         user: (ErrorCode(result.error_code), result.message or None)
-        for user, result in paced(zip(users, outcome.result.items, strict=True))
+        for user, result in zip(users, outcome.result.items, strict=True)
     }
 
 

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 from broker.control.requests import NewTopic
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import topic_name_fault
-from ottla.core.slicing import paced
 
 if TYPE_CHECKING:
     from broker.control.client import ControllerClient
@@ -52,9 +51,7 @@ class TopicCreation:
         """
         errors = await self.create_topics(controller, map(NewTopic, names), client)
         exists = ErrorCode.TOPIC_ALREADY_EXISTS
-        return {
-            name: error.code for name, error in paced(errors.items()) if error.code is not exists
-        }
+        return {name: error.code for name, error in errors.items() if error.code is not exists}
 
     async def create_topics(
         self, controller: ControllerClient, topics: Iterable[NewTopic], client: str
@@ -75,7 +72,7 @@ class TopicCreation:
         if self.mirrored is not None:
             topics = [*topics]
             mirrored = await self.mirrored({topic.name for topic in topics})
-        for topic in paced(topics):
+        for topic in topics:
             name = topic.name
             if topic_name_fault(name) is not None:
                 errors[name] = ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)

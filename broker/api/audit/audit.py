@@ -126,7 +126,7 @@ class Audit:
         self, services: BrokerServices, context: RequestContext, spec: HandlerSpec, response: Any
     ) -> None:
         """Make entries of the refusals in the response to a fetch that bypassed `wrap`."""
-        if any(one.error_code for topic in response.responses for one in paced(topic.partitions)):
+        if any(one.error_code for topic in response.responses for one in topic.partitions):
             self._refuse(services, context, spec, refused(response))
 
     def note_refused(
@@ -144,7 +144,7 @@ class Audit:
         else:
             found = entities(part, context.api_version, pause)
             names = [name for kind in ENTITY_TYPES[resource] for name in found.get(kind, ())]
-        self._refuse(services, context, spec, ((name, code) for name in paced(names)))
+        self._refuse(services, context, spec, ((name, code) for name in names))
 
     def note_refused_http(
         self, session: Session, operation: Operation, resource: ResourceType, name: str
@@ -273,7 +273,6 @@ class Audit:
                     if row.is_frequent:
                         entry = dataclasses.replace(entry, series=one.places)
                     self._note(entry)
-                pause()
                 if number % _SLICE == 0:
                     await asyncio.sleep(0)
         except Exception:  # the change is made, and its client must get the response
@@ -348,7 +347,7 @@ class Audit:
         session = context.session
         if session.mechanism == _HTTP:
             right = Operation.READ, ResourceType.TOPIC
-            for topic in paced(request.topics):
+            for topic in request.topics:
                 known = services.metadata.state.topics.get(topic.topic_id)
                 name = topic.topic if known is None else known.name
                 if name and services.authorizer.allows(session, *right, name):
@@ -414,7 +413,7 @@ class Audit:
             )
             kind = None if resource is None else resource.name
             self._note(_entry(context, operation, kind, name, code))
-        self._note_loss(sum(1 for _ in paced(left)))
+        self._note_loss(sum(1 for _ in left))
 
 
 def _listen(

@@ -138,7 +138,7 @@ def _changed(row: Change, part: Any, error: int, shown: dict[str, Any]) -> Chang
 def _with_offsets(request: Any, response: Any) -> Any:
     """DeleteRecords, with the new log start in the place of -1, which means the high watermark."""
     topics = []
-    for topic, results in zip(request.topics, paced(response.topics), strict=True):
+    for topic, results in zip(request.topics, response.topics, strict=True):
         partitions = [
             replace(one, offset=result.low_watermark) if one.offset < 0 else one
             for one, result in zip(topic.partitions, paced(results.partitions), strict=True)

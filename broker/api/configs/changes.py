@@ -70,7 +70,7 @@ async def alter(
     """
     pairs = list(wanted)
     check_count(pairs, "resources")
-    counts = Counter((r.resource_type, r.resource_name) for r, _ in paced(pairs))
+    counts = Counter((r.resource_type, r.resource_name) for r, _ in pairs)
     outcomes = []
     for resource, changes in paced(pairs):
         try:
@@ -114,8 +114,8 @@ def rows(outcomes: Iterable[Outcome], row: Callable[[int, str | None, int, str],
 def _check(bounds: GroupBounds, resource: Resource, changes: Sequence[ConfigChange]) -> None:
     check_name(resource.resource_type, resource.resource_name)
     check_count(changes, "settings")
-    counts = Counter(change.key for change in paced(changes))
-    twice = [key for key, count in paced(counts.items()) if count > 1]
+    counts = Counter(change.key for change in changes)
+    twice = [key for key, count in counts.items() if count > 1]
     if twice:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"{shown(twice[0])} is given more than once")
     if resource.resource_type == GROUP_TYPE:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Protocol
 
-from ottla.core.slicing import TooLong, detach, discard, drain, paced
+from ottla.core.slicing import TooLong, detach, paced
 from ottla.protocol.messages.fetch_response import FetchResponse
 
 if TYPE_CHECKING:
@@ -155,7 +155,7 @@ class Poll:
             reads = fetch.read_changed()
             if not (is_due or fetch.is_satisfied(reads)):
                 self._sizes, self._size, self._full = {}, 0, set()
-                for read in drain(reads):
+                for read in paced(reads):
                     self._count(read)
                 return None
         try:
@@ -165,7 +165,6 @@ class Poll:
             raise
         if are_intact or not may_repeat:
             return fetch.response(reads)
-        discard(reads)
         return self._read(may_repeat=False)  # the log knows the damage now, so this read waits
 
     def _count(self, read: Read) -> None:

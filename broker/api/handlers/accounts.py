@@ -65,7 +65,7 @@ def account_entries(
         )
     check_count(names or (), "users")
     state, effects = services.metadata.state, services.cut_off_effects.by_principal
-    names = names or [principal.removeprefix("User:") for principal in paced([*state.accounts])]
+    names = names or [principal.removeprefix("User:") for principal in state.accounts]
     return [
         DescribeConfigsResourceResult(
             name=name,

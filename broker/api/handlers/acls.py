@@ -76,8 +76,7 @@ def describe(
         resources[key].acls.append(
             AclDescription(acl.principal, acl.host, acl.operation, acl.permission)
         )
-    described = [resources.popitem()[1] for _ in paced(range(len(resources)))]  # frees the keys
-    return DescribeAclsResponse(error_message=None, resources=described[::-1])
+    return DescribeAclsResponse(error_message=None, resources=[*resources.values()])
 
 
 async def create(
@@ -87,11 +86,11 @@ async def create(
         raise no_authorizer()
     check_count(request.creations, "access control entries")
     acls = [_entry(one) for one in paced(request.creations)]
-    call = services.controller.acls.create([a for a in paced(acls) if isinstance(a, Acl)], ALTER_MS)
+    call = services.controller.acls.create([a for a in acls if isinstance(a, Acl)], ALTER_MS)
     decided = iter(await ask(call, ALTER_MS))
-    results = [next(decided) if isinstance(one, Acl) else one for one in paced(acls)]
+    results = [next(decided) if isinstance(one, Acl) else one for one in acls]
     return CreateAclsResponse(
-        results=[AclCreationResult(int(one.code), one.message) for one in paced(results)]
+        results=[AclCreationResult(int(one.code), one.message) for one in results]
     )
 
 
@@ -111,7 +110,7 @@ async def delete(
         raise no_authorizer()
     check_count(request.filters, "filters")
     filters = [_deletion(one) for one in paced(request.filters)]
-    valid = [one for one in paced(filters) if isinstance(one, AclFilter)]
+    valid = [one for one in filters if isinstance(one, AclFilter)]
     of_subjects = {}
     if _knows_subjects(context.session) and rules_of(services.metadata.state) >= 27:
         of_subjects = {
@@ -121,15 +120,15 @@ async def delete(
         }
     call = services.controller.acls.delete([*valid, *of_subjects.values()], ALTER_MS)
     found = list(await ask(call, ALTER_MS))
-    for index, more in zip(paced(of_subjects), found[len(valid) :], strict=True):
+    for index, more in zip(of_subjects, found[len(valid) :], strict=True):
         worst = more if more.code else found[index]
         found[index] = worst._replace(removed=(*found[index].removed, *more.removed))
     decided = iter(found)
-    results = [next(decided) if isinstance(one, AclFilter) else one for one in paced(filters)]
+    results = [next(decided) if isinstance(one, AclFilter) else one for one in filters]
     return DeleteAclsResponse(
         filter_results=[
             DeleteAclsFilterResult(int(one.code), one.message, _removed(one.removed))
-            for one in paced(results)
+            for one in results
         ]
     )
 

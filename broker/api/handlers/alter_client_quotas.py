@@ -29,10 +29,10 @@ async def handle(
     call = services.controller.quotas.alter(
         [
             (
-                tuple((part.entity_type, part.entity_name) for part in paced(entry.entity)),
+                tuple((part.entity_type, part.entity_name) for part in entry.entity),
                 {op.key: None if op.remove else op.value for op in paced(entry.ops)},
             )
-            for entry in paced(request.entries)
+            for entry in request.entries
             if not _names_a_quota_twice(entry)
         ],
         validate_only=request.validate_only,
@@ -46,7 +46,7 @@ async def handle(
     return wire.AlterClientQuotasResponse(
         entries=[
             _entry(entry, *(_TWICE if _names_a_quota_twice(entry) else next(decided)))
-            for entry in paced(request.entries)
+            for entry in request.entries
         ]
     )
 
@@ -60,7 +60,7 @@ def fail(
 ) -> wire.AlterClientQuotasResponse:
     """The same error for every entity."""
     return wire.AlterClientQuotasResponse(
-        entries=[_entry(entry, code, message) for entry in paced(request.entries)]
+        entries=[_entry(entry, code, message) for entry in request.entries]
     )
 
 

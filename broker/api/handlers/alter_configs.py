@@ -36,7 +36,7 @@ async def handle(
     outcomes = await alter(
         services.controller,
         GroupBounds(services.settings),
-        [(resource, _changes(resource)) for resource in paced(request.resources)],
+        [(resource, _changes(resource)) for resource in request.resources],
         broker=services,
         check_access=partial(
             check_access, services.authorizer, context.session, Operation.ALTER_CONFIGS
@@ -51,7 +51,7 @@ def fail(
     request: AlterConfigsRequest, version: int, code: ErrorCode, message: str | None
 ) -> AlterConfigsResponse:
     """The same error for every resource."""
-    outcomes = [Outcome(resource, code, message) for resource in paced(request.resources)]
+    outcomes = (Outcome(resource, code, message) for resource in request.resources)
     return AlterConfigsResponse(responses=rows(outcomes, AlterConfigsResourceResponse))
 
 

@@ -35,7 +35,7 @@ async def handle(
 ) -> AlterPartitionReassignmentsResponse:
     targets: dict[tuple[str, int], list[int] | None] = {}
     results: list[PartitionResult] = []
-    for topic in paced(request.topics):
+    for topic in request.topics:
         for wanted in paced(topic.partitions):
             name = (topic.name, wanted.partition_index)
             if name in targets:
@@ -65,18 +65,17 @@ def _response(
     message: str | None,
     results: list[PartitionResult],
 ) -> AlterPartitionReassignmentsResponse:
-    by_topic: dict[str, list[ReassignablePartitionResponse]] = {}
+    by_topic: dict[str, ReassignableTopicResponse] = {}
     for one in paced(results):
-        by_topic.setdefault(one.topic, []).append(
+        topic = by_topic.setdefault(one.topic, ReassignableTopicResponse(one.topic))
+        topic.partitions.append(
             ReassignablePartitionResponse(one.index, int(one.code), one.message)
         )
     return AlterPartitionReassignmentsResponse(
         allow_replication_factor_change=request.allow_replication_factor_change,
         error_code=code,
         error_message=message,
-        responses=[
-            ReassignableTopicResponse(name, found) for name, found in paced(by_topic.items())
-        ],
+        responses=[*by_topic.values()],
     )
 
 

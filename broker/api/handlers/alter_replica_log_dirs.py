@@ -8,6 +8,8 @@ a reassignment between brokers chooses directories.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -29,16 +31,7 @@ if TYPE_CHECKING:
 def handle(
     services: BrokerServices, context: RequestContext, request: AlterReplicaLogDirsRequest
 ) -> AlterReplicaLogDirsResponse:
-    results: dict[str, list[AlterReplicaLogDirPartitionResult]] = {}
-    for directory in paced(request.dirs):
-        for topic in paced(directory.topics):
-            results.setdefault(topic.name, []).extend(
-                AlterReplicaLogDirPartitionResult(
-                    index, int(_move(services, topic.name, index, directory.path))
-                )
-                for index in paced(topic.partitions)
-            )
-    return _response(results)
+    return _response(request, partial(_move, services))
 
 
 def _move(services: BrokerServices, topic: str, index: int, path: str) -> ErrorCode:
@@ -56,24 +49,20 @@ def fail(
     request: AlterReplicaLogDirsRequest, version: int, code: ErrorCode, message: str | None
 ) -> AlterReplicaLogDirsResponse:
     """The same error for every partition."""
-    results: dict[str, list[AlterReplicaLogDirPartitionResult]] = {}
-    for directory in paced(request.dirs):
-        for topic in paced(directory.topics):
-            results.setdefault(topic.name, []).extend(
-                AlterReplicaLogDirPartitionResult(index, int(code))
-                for index in paced(topic.partitions)
-            )
-    return _response(results)
+    return _response(request, lambda topic, index, path: code)
 
 
 def _response(
-    results: dict[str, list[AlterReplicaLogDirPartitionResult]],
+    request: AlterReplicaLogDirsRequest, code_of: Callable[[str, int, str], ErrorCode]
 ) -> AlterReplicaLogDirsResponse:
-    return AlterReplicaLogDirsResponse(
-        results=[
-            AlterReplicaLogDirTopicResult(name, found) for name, found in paced(results.items())
-        ]
-    )
+    results: dict[str, AlterReplicaLogDirTopicResult] = {}
+    for directory in request.dirs:
+        for topic in directory.topics:
+            result = results.setdefault(topic.name, AlterReplicaLogDirTopicResult(topic.name))
+            for index in paced(topic.partitions):
+                code = code_of(topic.name, index, directory.path)
+                result.partitions.append(AlterReplicaLogDirPartitionResult(index, int(code)))
+    return AlterReplicaLogDirsResponse(results=[*results.values()])
 
 
 HANDLER = HandlerSpec(

@@ -41,7 +41,7 @@ async def handle(
     call = services.controller.users.alter(
         [
             *((one.name, one.mechanism, _credential(one)) for one in paced(request.upsertions)),
-            *((one.name, one.mechanism, None) for one in paced(request.deletions)),
+            *((one.name, one.mechanism, None) for one in request.deletions),
         ],
         ALTER_MS,
     )
@@ -49,7 +49,7 @@ async def handle(
     return AlterUserScramCredentialsResponse(
         results=[
             AlterUserScramCredentialsResult(user, int(code), message)
-            for user, (code, message) in paced(results.items())
+            for user, (code, message) in results.items()
         ]
     )
 
@@ -67,15 +67,11 @@ def fail(
     request: AlterUserScramCredentialsRequest, version: int, code: ErrorCode, message: str | None
 ) -> AlterUserScramCredentialsResponse:
     """The same error for every user."""
-    users = [one.name for one in paced(request.deletions)] + [
-        one.name for one in paced(request.upsertions)
-    ]
-    return AlterUserScramCredentialsResponse(
-        results=[
-            AlterUserScramCredentialsResult(user, int(code), message)
-            for user in paced(dict.fromkeys(paced(users)))
-        ]
-    )
+    users = [one.name for one in request.deletions] + [one.name for one in request.upsertions]
+    results = {
+        user: AlterUserScramCredentialsResult(user, int(code), message) for user in paced(users)
+    }
+    return AlterUserScramCredentialsResponse(results=[*results.values()])
 
 
 HANDLER = HandlerSpec(

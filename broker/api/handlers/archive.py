@@ -164,7 +164,7 @@ async def _named_point(archive: Archive, name: str) -> RestorePoint | None:
         raise archive.view.refusal or archive.view.error or unread
     if (manifest := archive.view.manifest) is None:
         return None
-    named = (point for point in paced(manifest.points) if name and point.name == name)
+    named = (point for point in manifest.points if name and point.name == name)
     return next(iter(await Work(partial(described, manifest.cluster_id, named))), None)
 
 

@@ -33,10 +33,10 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: CreatePartitionsRequest
 ) -> CreatePartitionsResponse:
     check_count(request.topics, "topics")
-    twice = repeated(topic.name for topic in paced(request.topics))
+    twice = repeated(topic.name for topic in request.topics)
     results = [
         _result(name, ErrorCode.INVALID_REQUEST, "the request names the topic more than once")
-        for name in paced(sorted(twice))
+        for name in sorted(twice)
     ]
     quota = MutationQuota(
         None if request.validate_only else services.quotas,
@@ -58,9 +58,7 @@ async def handle(
             NewPartitions(
                 topic.name,
                 topic.count,
-                None
-                if assignments is None
-                else [tuple(one.broker_ids) for one in paced(assignments)],
+                None if assignments is None else [tuple(one.broker_ids) for one in assignments],
             )
         )
     if wanted:
@@ -73,10 +71,10 @@ async def handle(
                 timeout_ms,
             )
         except ProtocolError as error:
-            results += [_result(topic.name, error.code, error.message) for topic in paced(wanted)]
+            results += [_result(topic.name, error.code, error.message) for topic in wanted]
         else:
-            results += [_result(one.name, one.code, one.message) for one in paced(done)]
-    for result in paced(results):
+            results += [_result(one.name, one.code, one.message) for one in done]
+    for result in results:
         if result.error_code:
             quota.give_back(result.name)
     return CreatePartitionsResponse(quota.throttle_ms(), results)

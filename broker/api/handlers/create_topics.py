@@ -54,10 +54,10 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: CreateTopicsRequest
 ) -> CreateTopicsResponse:
     check_count(request.topics, "topics")
-    twice = repeated(topic.name for topic in paced(request.topics))
+    twice = repeated(topic.name for topic in request.topics)
     results = {
         name: _error(name, ErrorCode.INVALID_REQUEST, "the request names the topic more than once")
-        for name in paced(twice)
+        for name in twice
     }
     quota = MutationQuota(
         None if request.validate_only else services.quotas,
@@ -89,14 +89,14 @@ async def handle(
                 timeout_ms,
             )
         except ProtocolError as error:
-            results |= {name: _error(name, error.code, error.message) for name in paced(requested)}
+            results |= {name: _error(name, error.code, error.message) for name in requested}
         else:
             may_describe = Permission(services.authorizer, context.session, _DESCRIBE_CONFIGS)
             results |= {
                 result.name: _result(result, requested.get(result.name), may_describe)
                 for result in paced(made)
             }
-    for name, result in paced(results.items()):
+    for name, result in results.items():
         if result.error_code:
             quota.give_back(name)
     return CreateTopicsResponse(quota.throttle_ms(), list(results.values()))
@@ -123,7 +123,7 @@ def _new_topic(topic: CreatableTopic) -> NewTopic:
                 ErrorCode.INVALID_REQUEST,
                 "give either an assignment of replicas, or numbers of partitions and replicas",
             )
-        assignments = {a.partition_index: tuple(a.broker_ids) for a in paced(topic.assignments)}
+        assignments = {a.partition_index: tuple(a.broker_ids) for a in topic.assignments}
         if len(assignments) != len(topic.assignments):
             raise ProtocolError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT, "the assignment names a partition twice"

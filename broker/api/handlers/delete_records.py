@@ -72,7 +72,7 @@ def handle(
     waiting: list[_Deletion] = []
     tiered: list[_Requested] = []
     topics = []
-    for topic in paced(request.topics):
+    for topic in request.topics:
         results = []
         for requested in paced(topic.partitions):
             result = DeleteRecordsPartitionResult(requested.partition_index, _NO_LOW_WATERMARK)
@@ -119,7 +119,7 @@ async def _delete_tiered(
     try:
         await ask(services.controller.archive.delete_before(floors, floor_ms), floor_ms)
     except ProtocolError as error:
-        for wanted in paced(tiered):
+        for wanted in tiered:
             wanted.result.error_code = int(error.code)
     else:
         for wanted in paced(tiered):
@@ -162,7 +162,7 @@ def _low_watermark(partition: Partition) -> int:
 async def _until_done(deletions: list[_Deletion], timeout_ms: int) -> None:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_ms / 1000):
-            for deletion in paced(deletions):
+            for deletion in deletions:
                 if not deletion.done.done():
                     await asyncio.wait([deletion.done])
 
@@ -180,7 +180,7 @@ def fail(
                     for p in paced(topic.partitions)
                 ],
             )
-            for topic in paced(request.topics)
+            for topic in request.topics
         ]
     )
 

@@ -133,7 +133,7 @@ def fail(
 def _requested(request: DeleteTopicsRequest, version: int) -> list[str | Uuid]:
     if version < 6:
         return list(request.topic_names)
-    return [t.name if t.name is not None else t.topic_id for t in paced(request.topics)]
+    return [t.name if t.name is not None else t.topic_id for t in request.topics]
 
 
 def _error(name: str | Uuid, code: ErrorCode, message: str | None) -> DeletableTopicResult:

@@ -204,7 +204,7 @@ def _respond(
     defaults: Defaults = {}
     left = ENTRIES_MAX
     results = []
-    for resource in paced(request.resources):
+    for resource in request.resources:
         result = DescribeConfigsResult(
             resource_type=resource.resource_type, resource_name=resource.resource_name
         )
@@ -242,7 +242,7 @@ def _respond(
         except ProtocolError as error:
             result.error_code, result.error_message = int(error.code), error.message
         left -= len(result.configs)
-        pause(len(result.configs))
+        pause(1 + len(result.configs))
         for config in result.configs:
             if not request.include_synonyms:
                 config.synonyms = []

@@ -60,16 +60,16 @@ def _topics(
         return []
     wanted: dict[str, set[int]] = {}
     for topic in paced(request.topics or ()):
-        wanted.setdefault(topic.topic, set()).update(paced(topic.partitions))
+        wanted.setdefault(topic.topic, set()).update(topic.partitions)
 
     def is_wanted(topic: str, index: int) -> bool:
         return request.topics is None or index in wanted.get(topic, ())
 
-    found: dict[str, list[DescribeLogDirsPartition]] = {}
+    found: dict[str, DescribeLogDirsTopic] = {}
     logs = services.replicas.log_manager
     for log in paced([*logs.logs()]):
         if log.directory is directory and is_wanted(log.topic, log.partition):
-            found.setdefault(log.topic, []).append(
+            found.setdefault(log.topic, DescribeLogDirsTopic(log.topic)).partitions.append(
                 DescribeLogDirsPartition(log.partition, log.size_bytes)
             )
     for key, copy in [*logs.moving.copies.items()]:
@@ -80,10 +80,10 @@ def _topics(
             and is_wanted(copy.topic, copy.partition)
         ):
             lag = max(log_or_none.log_end_offset - copy.log_end_offset, 0)
-            found.setdefault(copy.topic, []).append(
+            found.setdefault(copy.topic, DescribeLogDirsTopic(copy.topic)).partitions.append(
                 DescribeLogDirsPartition(copy.partition, copy.size_bytes, lag, True)
             )
-    return [DescribeLogDirsTopic(topic, partitions) for topic, partitions in paced(found.items())]
+    return [*found.values()]
 
 
 HANDLER = HandlerSpec(

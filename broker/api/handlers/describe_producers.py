@@ -6,6 +6,8 @@ transaction, it hangs, and WriteTxnMarkers ends it.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -28,18 +30,7 @@ if TYPE_CHECKING:
 def handle(
     services: BrokerServices, context: RequestContext, request: DescribeProducersRequest
 ) -> DescribeProducersResponse:
-    return DescribeProducersResponse(
-        topics=[
-            TopicResponse(
-                topic.name,
-                [
-                    _describe(services, topic.name, index)
-                    for index in paced(topic.partition_indexes)
-                ],
-            )
-            for topic in paced(request.topics)
-        ]
-    )
+    return _response(request, partial(_describe, services))
 
 
 def _describe(services: BrokerServices, topic: str, index: int) -> PartitionResponse:
@@ -71,16 +62,18 @@ def fail(
     request: DescribeProducersRequest, version: int, code: ErrorCode, message: str | None
 ) -> DescribeProducersResponse:
     """The same error for every partition."""
+    return _response(request, lambda _, index: PartitionResponse(index, int(code), message))
+
+
+def _response(
+    request: DescribeProducersRequest, result: Callable[[str, int], PartitionResponse]
+) -> DescribeProducersResponse:
     return DescribeProducersResponse(
         topics=[
             TopicResponse(
-                topic.name,
-                [
-                    PartitionResponse(index, int(code), message)
-                    for index in paced(topic.partition_indexes)
-                ],
+                topic.name, [result(topic.name, index) for index in paced(topic.partition_indexes)]
             )
-            for topic in paced(request.topics)
+            for topic in request.topics
         ]
     )
 

@@ -54,7 +54,7 @@ async def handle(
                 for partition in paced(topic.partitions)
             ],
         )
-        for topic in paced(request.topics)
+        for topic in request.topics
     ]
     nodes = [
         Node(

@@ -61,7 +61,8 @@ def handle(
             continue
         topic = state.topic_named(name)
         if topic is None:
-            response.topics.append(_unknown(name))
+            if request.topics:  # else it was deleted during a pause
+                response.topics.append(_unknown(name))
             continue
         if left == 0:
             response.next_cursor = Cursor(name, start)

@@ -33,22 +33,19 @@ def handle(
     services: BrokerServices, context: RequestContext, request: DescribeUserScramCredentialsRequest
 ) -> DescribeUserScramCredentialsResponse:
     state = services.metadata.state
-    names = [user.name for user in paced(request.users or ())]
+    names = [user.name for user in request.users or ()]
     twice = repeated(names)
-    users = dict.fromkeys(
-        paced(names)
-        if names
-        else paced_sorted(user for user, _ in paced([*state.scram_credentials]))
-    )
-    return DescribeUserScramCredentialsResponse(
-        error_message=None,
-        results=[
-            _failure(user, ErrorCode.DUPLICATE_RESOURCE, f"the request names '{user}' twice")
-            if user in twice
-            else _described(state, user)
-            for user in paced(users)
-        ],
-    )
+    results = {}
+    for user in paced(names) if names else paced_sorted(one for one, _ in state.scram_credentials):
+        if user in twice:
+            result = _failure(
+                user, ErrorCode.DUPLICATE_RESOURCE, f"the request names '{user}' twice"
+            )
+        else:
+            result = _described(state, user)
+        if names or not result.error_code:  # else the user was deleted during a pause
+            results[user] = result
+    return DescribeUserScramCredentialsResponse(error_message=None, results=[*results.values()])
 
 
 def _described(state: ClusterState, user: str) -> DescribeUserScramCredentialsResult:

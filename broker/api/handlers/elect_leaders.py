@@ -9,6 +9,7 @@ election.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -59,33 +60,26 @@ async def handle(
 def _names(request: ElectLeadersRequest) -> list[tuple[str, int]] | None:
     if request.topic_partitions is None:
         return None
-    return [
-        (topic.topic, i)
-        for topic in paced(request.topic_partitions)
-        for i in paced(topic.partitions)
-    ]
+    return [(topic.topic, i) for topic in request.topic_partitions for i in topic.partitions]
 
 
 def fail(
     request: ElectLeadersRequest, version: int, code: ErrorCode, message: str | None
 ) -> ElectLeadersResponse:
     """Version 0 has no error for the whole request, so each requested partition has it."""
-    results = [
-        PartitionResult(topic, i, code, message) for topic, i in paced(_names(request) or ())
-    ]
+    results = (PartitionResult(topic, i, code, message) for topic, i in _names(request) or ())
     return ElectLeadersResponse(
         error_code=int(code) if version >= 1 else 0,
         replica_election_results=_by_topic(results),
     )
 
 
-def _by_topic(results: list[PartitionResult]) -> list[ReplicaElectionResult]:
-    by_topic: dict[str, list[PartitionResponse]] = {}
+def _by_topic(results: Iterable[PartitionResult]) -> list[ReplicaElectionResult]:
+    by_topic: dict[str, ReplicaElectionResult] = {}
     for one in paced(results):
-        by_topic.setdefault(one.topic, []).append(
-            PartitionResponse(one.index, int(one.code), one.message)
-        )
-    return [ReplicaElectionResult(topic, found) for topic, found in paced(by_topic.items())]
+        topic = by_topic.setdefault(one.topic, ReplicaElectionResult(one.topic))
+        topic.partition_result.append(PartitionResponse(one.index, int(one.code), one.message))
+    return [*by_topic.values()]
 
 
 HANDLER = HandlerSpec(

@@ -51,7 +51,7 @@ from broker.coordinators.runtime.responses import respond_when_done
 from broker.replication.leader.replica_selector import ReadableReplica, preferred_replica
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.slicing import TooLong, current_work, drain, paced, pause, start
+from ottla.core.slicing import TooLong, current_work, paced, pause, start
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchRequest
 from ottla.protocol.messages.fetch_response import (
@@ -101,8 +101,8 @@ def handle(
             partitions=_requested(request, by_id),
             forgotten=[
                 (topic.topic_id if by_id else topic.topic, index)
-                for topic in paced(request.forgotten_topics_data)
-                for index in paced(topic.partitions)
+                for topic in request.forgotten_topics_data
+                for index in topic.partitions
             ],
             now_ms=services.clock.now_ms(),
             owner=owner_of(context.session.principal, context.session.host),
@@ -174,7 +174,7 @@ def fail(
                     for p in paced(topic.partitions)
                 ],
             )
-            for topic in paced(request.topics)
+            for topic in request.topics
         ]
     return response
 
@@ -410,7 +410,7 @@ class Fetch:
             raise TooLong
         clock, size, are_intact = self._services.clock, 0, True
         ends_ms = clock.now_ms() + _CHECK_MS_MAX
-        for read in drain(old):
+        for read in paced(old):
             found, partition = cast("LogSlice", read.records), cast("Partition", read.partition)
             if size >= _CHECKED_BYTES_MIN and clock.now_ms() >= ends_ms:
                 read.records, read.aborted = None, []
@@ -451,8 +451,9 @@ class Fetch:
     def _included(
         self, reads: list[Read], endpoints: dict[int, NodeEndpoint]
     ) -> Iterator[tuple[TopicKey, PartitionData]]:
-        fetched, by_partition = self.fetched, {read.requested: read for read in drain(reads)}
-        for one in drain(fetched.session.listed() if fetched.is_full else [*by_partition]):
+        fetched, by_partition = self.fetched, {read.requested: read for read in paced(reads)}
+        reads.clear()
+        for one in paced(fetched.session.listed() if fetched.is_full else [*by_partition]):
             if (read := by_partition.pop(one, None)) is not None:
                 offsets = None if read.is_news or read.error is not None else read.offsets
                 if fetched.note_response(one, offsets, read.size):
@@ -466,7 +467,7 @@ class Fetch:
         quotas = self._services.quotas
         if quotas is None or self._client is None:
             return 0
-        size = sum(read.size for read in paced(reads))
+        size = sum(read.size for read in reads)
         return quotas.maybe_charge(QuotaKind.FETCH, self._client, size)
 
     def _throttled(self, throttle_ms: int) -> FetchResponse:
@@ -541,7 +542,7 @@ def _requested(request: FetchRequest, by_id: bool) -> list[FetchedPartition]:
             p.current_leader_epoch,
             p.last_fetched_epoch,
         )
-        for topic in paced(request.topics)
+        for topic in request.topics
         for p in paced(topic.partitions)
     ]
 

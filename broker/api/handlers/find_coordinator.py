@@ -101,7 +101,8 @@ def _find(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
 ) -> FindCoordinatorResponse:
     found = []
-    for key in paced(_keys(request, context.api_version)):
+    for key in _keys(request, context.api_version):
+        pause(1 + len(key) // 64)  # its hash is computed character by character
         try:
             found.append(_coordinator(services, context, request, key))
         except ProtocolError as error:
@@ -132,7 +133,6 @@ def _coordinator(
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, f"a key has at most {NAME_BYTES_MAX} characters"
         )
-    pause(len(key) // 64)  # its hash is computed character by character
     partition = coordinator.partition_of(key)
     if partition is None or partition.leader_id is None:
         raise ProtocolError(

@@ -22,7 +22,7 @@ from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from controller.state import CLIENT_METRICS, GROUP
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import paced, paced_sorted
+from ottla.core.slicing import paced_sorted
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_config_resources_request import ListConfigResourcesRequest
 from ottla.protocol.messages.list_config_resources_response import (
@@ -45,7 +45,7 @@ def handle(
     if context.api_version == 0:
         wanted: Sequence[int] = (CLIENT_METRICS_TYPE,)
     else:
-        wanted = list(dict.fromkeys(paced(request.resource_types))) or _ALL
+        wanted = list(dict.fromkeys(request.resource_types)) or _ALL
     for number in wanted:
         if number not in _KNOWN:
             raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, f"resource type {number} is unknown")
@@ -71,7 +71,7 @@ def _names(services: BrokerServices, resource_type: int) -> Iterable[str]:
 
 
 def _configured(state: ClusterState, wanted: str) -> Iterable[str]:
-    return paced_sorted(name for kind, name in paced([*state.configs]) if kind == wanted)
+    return paced_sorted(name for kind, name in state.configs if kind == wanted)
 
 
 HANDLER = HandlerSpec(

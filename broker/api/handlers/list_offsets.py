@@ -23,6 +23,7 @@ offset is -1.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -63,18 +64,21 @@ def handle(
     services: BrokerServices, context: RequestContext, request: ListOffsetsRequest
 ) -> Reply[ListOffsetsResponse]:
     result = partial(_result, services, context.api_version, request.isolation_level == 1)
+    return start(partial(_response, request, result))
 
-    def response() -> ListOffsetsResponse:
-        return ListOffsetsResponse(
-            topics=[
-                ListOffsetsTopicResponse(
-                    topic.name, [result(topic.name, p) for p in paced(topic.partitions)]
-                )
-                for topic in paced(request.topics)
-            ]
-        )
 
-    return start(response)
+def _response(
+    request: ListOffsetsRequest,
+    result: Callable[[str, ListOffsetsPartition], ListOffsetsPartitionResponse],
+) -> ListOffsetsResponse:
+    return ListOffsetsResponse(
+        topics=[
+            ListOffsetsTopicResponse(
+                topic.name, [result(topic.name, p) for p in paced(topic.partitions)]
+            )
+            for topic in request.topics
+        ]
+    )
 
 
 def _result(
@@ -111,17 +115,8 @@ def fail(
     request: ListOffsetsRequest, version: int, code: ErrorCode, message: str | None
 ) -> ListOffsetsResponse:
     """The same error for every partition."""
-    return ListOffsetsResponse(
-        topics=[
-            ListOffsetsTopicResponse(
-                topic.name,
-                [
-                    ListOffsetsPartitionResponse(p.partition_index, int(code))
-                    for p in paced(topic.partitions)
-                ],
-            )
-            for topic in paced(request.topics)
-        ]
+    return _response(
+        request, lambda _, p: ListOffsetsPartitionResponse(p.partition_index, int(code))
     )
 
 

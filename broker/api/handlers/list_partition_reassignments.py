@@ -53,14 +53,14 @@ def _requested(
 ) -> Iterator[tuple[TopicMetadata, list[PartitionMetadata]]]:
     state = services.metadata.state
     if request.topics is None:
-        for topic in paced([*state.topics.values()]):
+        for topic in [*state.topics.values()]:
             yield topic, [*topic.partitions]
         return
     for requested in paced(request.topics):
         found = state.topic_named(requested.name)
         if found is not None:
             count = len(found.partitions)
-            wanted = {index for index in paced(requested.partition_indexes) if 0 <= index < count}
+            wanted = {index for index in requested.partition_indexes if 0 <= index < count}
             yield found, [found.partitions[index] for index in sorted(wanted)]
 
 

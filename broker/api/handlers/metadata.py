@@ -153,7 +153,7 @@ def _leaders(state: ClusterState, requested: tuple[str | Uuid, ...] | None) -> I
         return tuple(state.brokers)
     found = [topic for wanted in paced(requested) if (topic := _find(state, wanted)) is not None]
     partitions = (partition for topic in found for partition in topic.partitions)
-    return {p.leader_id for p in paced(partitions) if p.leader_id is not None}
+    return {p.leader_id for p in partitions if p.leader_id is not None}
 
 
 async def _create_and_respond(

@@ -27,7 +27,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: OffsetForLeaderEpochRequest
 ) -> OffsetForLeaderEpochResponse:
     topics = []
-    for topic in paced(request.topics):
+    for topic in request.topics:
         results = []
         for requested in paced(topic.partitions):
             result = EpochEndOffset(partition=requested.partition)
@@ -57,7 +57,7 @@ def fail(
                     for requested in paced(topic.partitions)
                 ],
             )
-            for topic in paced(request.topics)
+            for topic in request.topics
         ]
     )
 

@@ -283,7 +283,7 @@ def fail(
     if request.acks == 0:
         raise CloseConnection(f"Produce with acks=0 failed with {code.name}: {message or ''}")
     topics = []
-    for topic in paced(request.topic_data):
+    for topic in request.topic_data:
         results = []
         for data in paced(topic.partition_data):
             result = PartitionProduceResponse(index=data.index)

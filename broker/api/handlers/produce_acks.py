@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import Reply
 from broker.common.direct_future import DirectFuture
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import FREE_STEPS, detach, drain
+from ottla.core.slicing import FREE_STEPS, detach, paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_response import PartitionProduceResponse, ProduceResponse
 
@@ -99,7 +99,7 @@ class PendingAcks:
         detach(self._time_out)
 
     def _time_out(self) -> None:
-        for batch in drain([*self.waiting]):
+        for batch in paced([*self.waiting]):
             if batch in self.waiting:  # it may have ended during a pause
                 batch.time_out()
 

@@ -8,9 +8,9 @@ lost, a returned future is cancelled, but a returned coroutine runs to its end.
 The `records` fields of a request are borrowed from the network buffer until the function returns.
 The body of a coroutine starts later, so the function first copies what the coroutine needs.
 
-The handler of a large request runs in slices, and so do its coroutine and its `fail`. Their loops
-iterate over `paced(items)`, which lets others run as an await does (ottla.core.slicing). The
-connection serves its next request only when the function has returned.
+The handler of a large request runs in slices, and so do its coroutine and its `fail`. A loop calls
+`paced` only if it could exceed the bounds of a turn (broker/README.md, "Large requests"). Other
+tasks run meanwhile. The connection serves its next request only when the function has returned.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ async def handle(
         call = services.controller.features.update(
             [
                 (update.feature, update.max_version_level, _is_downgrade(update, version))
-                for update in paced(request.feature_updates)
+                for update in request.feature_updates
             ],
             validate_only=request.validate_only,
             timeout_ms=timeout_ms,

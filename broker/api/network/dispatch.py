@@ -290,7 +290,7 @@ class Dispatcher:
         """What a response of the handler needs if its request came by the short path."""
         if self._audit is not None and self._authorizer is not None:
             self._audit.note_fetch(self._services, context, exchange.row.spec, response)
-        if sum(len(topic.partitions) for topic in paced(response.responses)) <= _SMALL_ELEMENTS_MAX:
+        if sum(len(topic.partitions) for topic in response.responses) <= _SMALL_ELEMENTS_MAX:
             return response
         return _SlicedRequest(self, exchange, context, 0)._encode([response])
 

@@ -256,7 +256,7 @@ def _schema_records(response: SchemasResponse) -> messages.SchemaRecords:
 def _topic_row(topic: TopicMetadata) -> TopicRow:
     replicas = len(topic.partitions[0].target_replicas) if topic.partitions else 0
     row = TopicRow(topic.name, topic.internal, len(topic.partitions), replicas, 0, 0)
-    for one in paced(topic.partitions):
+    for one in topic.partitions:
         row.offline += one.leader_id is None
         row.behind += len(one.isr) < len(one.original_replicas)
     return row
