@@ -9,6 +9,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import ask, repeated
 from controller.bounds import check_count
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.quota_types import QUOTA_TYPES
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import alter_client_quotas_response as wire
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 ALTER_MS: Final = 30_000
 """How long a response waits for the controller. The request has no time-out of its own."""
+_PARTS_MAX: Final = len(QUOTA_TYPES) + 1
+"""The controller refuses every entity with so many parts, so further ones need not be sent."""
 _TWICE: Final = (ErrorCode.INVALID_REQUEST, "the request names a quota of the entity twice")
 
 
@@ -29,7 +32,7 @@ async def handle(
     call = services.controller.quotas.alter(
         [
             (
-                tuple((part.entity_type, part.entity_name) for part in entry.entity),
+                tuple((part.entity_type, part.entity_name) for part in entry.entity[:_PARTS_MAX]),
                 {op.key: None if op.remove else op.value for op in paced(entry.ops)},
             )
             for entry in request.entries

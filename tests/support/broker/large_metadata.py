@@ -28,12 +28,12 @@ from controller.state_machine import Applied, Restored
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.slicing import run_steps
 from tests.support.broker.replica_manager import Node, lead, running
-from tests.support.turns.measuring import SAMPLES_MAX
+from tests.support.turns.measuring import REAL_TURN_MS_MAX, SAMPLES_MAX, SLOWDOWN_MAX
 from tests.support.waiting import async_wait_until
 from tests.unit.broker.replication.replication_support import TOPIC_ID
 
-TURN_MS_MAX = 30
-"""Three times the aim. Without steps, the smaller size needs 150 ms."""
+TURN_MS_MAX = SLOWDOWN_MAX * REAL_TURN_MS_MAX
+"""Also at the limits. Without steps, the smaller size needs 150 ms."""
 CREATED = TopicCreated("topic", TOPIC_ID, False)
 
 

@@ -26,7 +26,7 @@ WAIT_MS = 120_000
 
 @case(ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS, ApiKey.DELETE_TOPICS)
 async def many_new_topics(meter: Meter) -> None:
-    cluster = LargeCluster(rights=1)
+    cluster = LargeCluster(rights=1, may_use_all_topics=True)
     names = [topic_name(number) for number in range(meter.size(ITEMS_MAX))]
     settings = [topics.CreatableTopicConfig("retention.ms", "1000")]
     wanted = [topics.CreatableTopic(name, 1, 1, [], settings) for name in names]
@@ -34,6 +34,7 @@ async def many_new_topics(meter: Meter) -> None:
     assert len(cluster.state.topics) == len(names)
     more = [partitions.CreatePartitionsTopic(name, 2, None) for name in names]
     await cluster.send(meter, partitions.CreatePartitionsRequest(more, WAIT_MS))
+    assert {len(topic.partitions) for topic in cluster.state.topics.values()} == {2}
     await cluster.send(meter, DeleteTopicsRequest([], names, WAIT_MS), 5)
     assert not cluster.state.topics
 

@@ -51,7 +51,14 @@ class LargeCluster:
     topic, and the other entries are for other users.
     """
 
-    def __init__(self, topics: int = 0, partitions_each: int = 1, rights: int = 0) -> None:
+    def __init__(
+        self,
+        topics: int = 0,
+        partitions_each: int = 1,
+        rights: int = 0,
+        *,
+        may_use_all_topics: bool = False,
+    ) -> None:
         self._controller = DecidingController()
         cluster, cache = self._controller.cluster, self._controller.cache
         for broker_id in (2, 3):
@@ -72,6 +79,8 @@ class LargeCluster:
             self.state.replay(AclAdded(right(ResourceType.TOPIC, topic_name(number), user)))
         if rights:
             self.state.replay(AclAdded(right(ResourceType.CLUSTER, "kafka-cluster")))
+        if may_use_all_topics:
+            self.state.replay(AclAdded(right(ResourceType.TOPIC, "*")))
         settings, clock = node_settings(), SystemClock()
         identity = cast(Any, SimpleNamespace(cluster_id=CLUSTER, broker_id=1, directories=()))
         client = ControllerClient(identity, cache, settings.control, clock)

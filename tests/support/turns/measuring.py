@@ -27,6 +27,12 @@ from ottla.protocol.api import ApiKey, api_spec, request_header_version, respons
 
 Case = Callable[["Meter"], Coroutine[Any, Any, None]]
 CASES: dict[Case, tuple[ApiKey, ...]] = {}
+REAL_TURN_MS_MAX = 10
+"""The CPU time of a turn, for what real clients send at ten times the usual size."""
+ANY_TURN_MS_MAX = 100
+"""The CPU time of a turn, for any request within the limits. It also holds on a slow machine."""
+SLOWDOWN_MAX = 3
+"""A busy virtual machine needs so many times more CPU time. Tests of the first bound allow that."""
 SAMPLES_MAX = 3
 """The lowest sample counts, as in `timeit`. CPU time includes page faults and stalls of a virtual
 machine, which add to random turns. A turn that computes for too long is in every sample."""
@@ -60,7 +66,10 @@ class Meter:
         self.longest_ms: dict[str, float] = {}
 
     def size(self, full: int, quick: int | None = None) -> int:
-        """`full`, the limit, in the long run. In the quick run `quick`, or a tenth of `full`."""
+        """`full`, the limit, in the long run. In the quick run `quick`, or a tenth of `full`.
+
+        The quick size stands for a real client at ten times the usual size.
+        """
         return full if self.is_full else quick or full // 10
 
     @contextmanager

@@ -1,7 +1,6 @@
-"""No request within the limits holds the event loop for long.
+"""No request of ten times the usual size holds the event loop for more than 10 ms of CPU time.
 
-The aim is 10 ms for a turn. The bound leaves room for a slow machine. The same cases run at
-the limits in test_turns_at_limits.py.
+test_turns_at_limits.py runs the same cases at the limits, with a bound of 100 ms.
 """
 
 from __future__ import annotations
@@ -10,9 +9,7 @@ import pytest
 
 from broker.api.handlers import handlers
 from tests.support.turns.checking import check
-from tests.support.turns.measuring import CASES, Case
-
-TURN_MS_MAX = 30
+from tests.support.turns.measuring import CASES, REAL_TURN_MS_MAX, SLOWDOWN_MAX, Case
 
 
 def test_every_api_has_a_case() -> None:
@@ -22,4 +19,4 @@ def test_every_api_has_a_case() -> None:
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.__name__)
 def test_a_large_request_makes_no_long_turn(case: Case) -> None:
-    check(case, TURN_MS_MAX, is_full=False)
+    check(case, SLOWDOWN_MAX * REAL_TURN_MS_MAX, is_full=False)
