@@ -118,8 +118,8 @@ class HttpApp:
 
     def _admits(self, connection: HttpConnection, site: Site) -> bool:
         """Count the connections of the site, so that they leave room for probes and scrapes."""
-        place, most = connection.place, site.connections_max
-        return not most or place.places.enter_site(place, most)
+        slot, most = connection.slot, site.connections_max
+        return not most or slot.slots.enter_site(slot, most)
 
     async def _route(self, request: Request) -> Response:
         body_bytes = 0

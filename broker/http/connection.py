@@ -23,7 +23,7 @@ from uvicorn.server import ServerState
 
 from broker.common import tls_transport
 from broker.common.peers import end_when_revoked
-from broker.http.places import Place
+from broker.http.connection_slots import ConnectionSlot
 from broker.http.routes import HttpLimits
 
 CONNECTION: Final = "ottla.connection"
@@ -54,9 +54,11 @@ class Connections:
         )
         self._config.load()
 
-    async def serve(self, client: socket.socket, tls: ssl.SSLContext | None, place: Place) -> None:
+    async def serve(
+        self, client: socket.socket, tls: ssl.SSLContext | None, slot: ConnectionSlot
+    ) -> None:
         """Own `client` until its connection and its requests have ended. Raises OSError."""
-        connection = HttpConnection(self._config, self._limits, place)
+        connection = HttpConnection(self._config, self._limits, slot)
         transport = await tls_transport.accept(
             lambda: connection, client, tls, self._limits.request_seconds_max
         )
@@ -93,7 +95,7 @@ class _Parser(h11.Connection):
 class HttpConnection(H11Protocol):
     """One connection."""
 
-    def __init__(self, config: Config, limits: HttpLimits, place: Place) -> None:
+    def __init__(self, config: Config, limits: HttpLimits, slot: ConnectionSlot) -> None:
         super().__init__(config, ServerState(), {CONNECTION: self})
         self.conn = _Parser(h11.SERVER, limits.head_bytes_max)
         self._limits = limits
@@ -102,12 +104,12 @@ class HttpConnection(H11Protocol):
         self.closed = asyncio.Event()
         self.on_lost: Callable[[], None] | None = None
         """Ends the current request if the peer leaves."""
-        self.place = place
-        place.is_idle = self._is_idle
+        self.slot = slot
+        slot.is_idle = self._is_idle
 
     def belongs_to(self, owner: str) -> None:
         """Count the connection for the user, or the forwarded address, of its current request."""
-        self.place.places.assign(self.place, owner)
+        self.slot.slots.assign(self.slot, owner)
 
     def _is_idle(self) -> bool:
         """No request is being served, or the peer is slow to send it or to take the response."""
@@ -121,7 +123,7 @@ class HttpConnection(H11Protocol):
     def release(self) -> None:
         """The connection and its requests have ended."""
         # Without these cycles, the buffers of the last request are freed at once.
-        self.place.is_idle = lambda: True
+        self.slot.is_idle = lambda: True
         self.app_state = {}
         self.scope = self.cycle = None  # type: ignore[assignment]
 

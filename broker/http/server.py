@@ -5,7 +5,7 @@ memory for them. If the site has a certificate, the first byte of a connection d
 uses TLS, so that probes and scrapes keep their plain address. Everything has a limit:
 
     connections        CONNECTIONS_MAX, and those of the site while they leave descriptors for
-                       logs; a new one displaces another (places.py), or receives a 503
+                       logs; a new one displaces another (connection_slots.py), or receives a 503
     a request          HEAD_BYTES_MAX for its head, BODY_BYTES_MAX for the body that a route
                        ignores, REQUEST_SECONDS_MAX to receive all of it
     the response       ANSWER_SECONDS_MAX until it begins, SEND_SECONDS_MAX for a peer to receive it
@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.network.limits import Descriptors
 from broker.common.listening import Backlog, bind_fault
-from broker.http.places import Place, Places
+from broker.http.connection_slots import ConnectionSlot, ConnectionSlots
 from broker.http.routes import HttpLimits, Site
 from broker.http.routes import HttpRequest as HttpRequest
 from broker.http.routes import HttpResponse as HttpResponse
@@ -65,7 +65,7 @@ class HttpServer:
         self._routes = dict(routes)
         self._site = site
         self._sockets: list[socket.socket] = []
-        self._places = Places(CONNECTIONS_MAX)
+        self._slots = ConnectionSlots(CONNECTIONS_MAX)
         self._connections: Connections | None = None
         self._loading = asyncio.Lock()
         self.port = port
@@ -115,21 +115,21 @@ class HttpServer:
                 logger.error("http.listener cannot accept connections: %s", error)
                 await asyncio.sleep(_PAUSE_SECONDS)
                 continue
-            address, count = str(peer[0]), len(self._places)
+            address, count = str(peer[0]), len(self._slots)
             is_full = count >= self._connections_max() or (
                 count >= CONNECTIONS_MAX and Descriptors().shortage() is not None
             )
-            if is_full and not self._places.make_room(address):
+            if is_full and not self._slots.evict_for(address):
                 _refuse(client, count)
                 continue
-            place = self._places.add(address)
-            task = tasks.create_task(self._serve(client, place))
+            slot = self._slots.add(address)
+            task = tasks.create_task(self._serve(client, slot))
             # The task has to begin before it is cancelled, or nothing would close its socket.
-            place.end = partial(task.get_loop().call_soon, task.cancel)
+            slot.end = partial(task.get_loop().call_soon, task.cancel)
             for _ in range(_CLOSING_TURNS if is_full else 0):
                 await asyncio.sleep(0)
 
-    async def _serve(self, client: socket.socket, place: Place) -> None:
+    async def _serve(self, client: socket.socket, slot: ConnectionSlot) -> None:
         """Serve one connection until its peer or a limit ends it."""
         try:
             with contextlib.ExitStack() as undo:
@@ -138,13 +138,13 @@ class HttpServer:
                 connections = await self._load()
                 tls = await self._tls_of(client)
                 undo.pop_all()
-            await connections.serve(client, tls, place)
+            await connections.serve(client, tls, slot)
         except OSError as error:  # also time-outs and failed handshakes
             logger.debug("an HTTP connection ended: %s", error)
         except Exception:
             logger.exception("an HTTP connection failed")
         finally:
-            self._places.discard(place)
+            self._slots.discard(slot)
 
     async def _tls_of(self, client: socket.socket) -> ssl.SSLContext | None:
         """Return the context for a connection that begins with a TLS handshake."""

@@ -54,7 +54,7 @@ class DescriptorLimit(Protocol):
         """Why no descriptor is left beside so many handshakes, or None if one is."""
         ...
 
-    def make_room(self, address: str) -> bool:
+    def evict_for(self, address: str) -> bool:
         """Close a connection for a new one from this address. False if none has to yield."""
         ...
 
@@ -135,7 +135,7 @@ class Acceptor:
             has_failed = False
             where = Address(str(peer[0]), int(peer[1]))
             refusal = self._descriptors.descriptor_refusal(len(self._handshakes))
-            if refusal is not None and not self._descriptors.make_room(where.host):
+            if refusal is not None and not self._descriptors.evict_for(where.host):
                 client.close()
                 self._warn(where, f"refused: {refusal}")
                 continue

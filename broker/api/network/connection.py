@@ -45,7 +45,7 @@ from broker.api.network.framing import (
     FrameBuffer,
 )
 from broker.api.network.limits import BufferPool, Mute, NetworkLimits, NodeAccount, OwnerAccount
-from broker.api.network.transfer import Outbox
+from broker.api.network.transfer import ResponseWriter
 from broker.api.network.unsent import UnsentResponses
 from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.authentication import Authentication, SaslListener, State
@@ -65,7 +65,7 @@ _API_KEY: Final = Struct(">h")
 _TOKEN_REQUEST: Final = Struct(">hhihi")
 """The header of SaslAuthenticate 0 without a client id, and the length of its token."""
 _FLUSH_BYTES: Final = 256 * 1024
-"""When the encoded responses of a round reach this size, they are passed to the outbox."""
+"""When the encoded responses of a round reach this size, they are passed to the writer."""
 _PRODUCE: Final = _API_KEY.pack(ApiKey.PRODUCE)
 _DECODED_TIMES: Final = 32
 _DECODED_BYTES_MAX: Final = 32 * MIB
@@ -160,7 +160,7 @@ class Connection(asyncio.BufferedProtocol):
             self._frames.request_bytes_max = sasl.receive_bytes_max
             self._frames.limit_name = "sasl.server.max.receive.size"
         self._transport: asyncio.Transport | None = None
-        self._outbox: Outbox | None = None
+        self._writer: ResponseWriter | None = None
         self._slots: deque[Exchange] = deque()  # in request order
         self._slot_bytes = 0
         self._large_bytes = 0  # taken for a large frame from the next account
@@ -198,7 +198,7 @@ class Connection(asyncio.BufferedProtocol):
             return
         self._is_admitted = True
         end_when_revoked(transport, self.abort)
-        self._outbox = Outbox(
+        self._writer = ResponseWriter(
             self._loop,
             transport,
             self._host.executor,
@@ -264,12 +264,12 @@ class Connection(asyncio.BufferedProtocol):
         return False  # as in Kafka: a peer that closes its sending side gets no responses
 
     def pause_writing(self) -> None:
-        if self._outbox is not None:
-            self._outbox.pause()
+        if self._writer is not None:
+            self._writer.pause()
 
     def resume_writing(self) -> None:
-        if self._outbox is not None:
-            self._outbox.resume()
+        if self._writer is not None:
+            self._writer.resume()
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._frames.pending_bytes and not self._is_ending:
@@ -280,9 +280,9 @@ class Connection(asyncio.BufferedProtocol):
             )
         self._is_ending = True
         self._transport = None
-        if self._outbox is not None:
-            self._outbox.close()
-            self._outbox = None  # frees the transport without a garbage collection
+        if self._writer is not None:
+            self._writer.close()
+            self._writer = None  # frees the transport without a garbage collection
             self._host.unsent.note(self, 0)
         self._discard_frames()
         self._drop_slots()
@@ -304,7 +304,7 @@ class Connection(asyncio.BufferedProtocol):
     @property
     def is_idle(self) -> bool:
         """No request waits, and no response is being sent."""
-        return not self._slots and (self._outbox is None or self._outbox.is_empty)
+        return not self._slots and (self._writer is None or self._writer.is_empty)
 
     @property
     def has_partial_frame(self) -> bool:
@@ -312,13 +312,13 @@ class Connection(asyncio.BufferedProtocol):
 
     def memory_bytes(self) -> int:
         """About what its requests and responses occupy, in this process and in the kernel."""
-        if self._transport is None or self._outbox is None or self._transport.is_closing():
+        if self._transport is None or self._writer is None or self._transport.is_closing():
             return 0
         return (
             max(self._large_bytes, self._frames.pending_bytes)
             + self._slot_bytes
             + len(self._slots) * _SLOT_BYTES
-            + self._outbox.held_bytes
+            + self._writer.held_bytes
             + socket_buffers.queued_bytes(self._transport)
         )
 
@@ -328,9 +328,9 @@ class Connection(asyncio.BufferedProtocol):
 
     def shed(self, reason: str) -> None:
         """Close at once, to free memory."""
-        if self._transport is not None and self._outbox is not None:
+        if self._transport is not None and self._writer is not None:
             self._log(f"closed: {reason}")
-            self._outbox.close()
+            self._writer.close()
             socket_buffers.discard_at_close(self._transport)
             self.abort()
 
@@ -503,8 +503,8 @@ class Connection(asyncio.BufferedProtocol):
                 self._mute.extend(throttle_ms)
         parts = self._encode(exchange, out)
         if parts is not None:
-            if self._outbox is not None:
-                self._outbox.write_parts(parts)
+            if self._writer is not None:
+                self._writer.write_parts(parts)
                 self._note_unsent()
             return bytearray()
         if len(out) >= _FLUSH_BYTES:
@@ -513,14 +513,14 @@ class Connection(asyncio.BufferedProtocol):
         return out
 
     def _flush(self, out: bytearray) -> None:
-        if out and (outbox := self._outbox) is not None:
-            outbox.write(out)
-            if not outbox.is_empty:
+        if out and (writer := self._writer) is not None:
+            writer.write(out)
+            if not writer.is_empty:
                 self._note_unsent()
 
     def _note_unsent(self, *, has_sent: bool = False) -> None:
-        if self._outbox is not None:
-            self._host.unsent.note(self, self._outbox.held_bytes, has_sent=has_sent)
+        if self._writer is not None:
+            self._host.unsent.note(self, self._writer.held_bytes, has_sent=has_sent)
 
     def _on_sent(self) -> None:
         self._note_unsent(has_sent=True)
@@ -528,14 +528,14 @@ class Connection(asyncio.BufferedProtocol):
 
     def _has_capacity(self) -> bool:
         """Whether one more request may be served. If not, `_resume` is called when it may."""
-        outbox = self._outbox
-        if outbox is None or self._is_ending or self._mute.is_on:
+        writer = self._writer
+        if writer is None or self._is_ending or self._mute.is_on:
             return False
         if self._session.busy is not None:
             return False
         if self._sasl is not None and not self._may_continue(self._sasl):
             return False
-        if not outbox.is_empty and outbox.unsent_bytes > self._limits.unsent_bytes_max:
+        if not writer.is_empty and writer.unsent_bytes > self._limits.unsent_bytes_max:
             return False
         if not self._slots:
             return True

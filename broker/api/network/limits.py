@@ -1,6 +1,6 @@
 """The limits of client connections, and the account of all requests in flight on a node.
 
-A request is *in flight* from its dispatch until its response is passed to the outbox. Only requests
+A request is *in flight* from its dispatch until its response is passed to the writer. Only requests
 that have to wait are counted, since the response to any other is ready before the next request is
 read. The bytes of a frame that is larger than a pooled buffer are counted before its buffer is
 allocated. A thousand clients that each announce 100 MB therefore cannot exhaust the memory.

@@ -23,6 +23,7 @@ from broker.api.network.acceptor import Acceptor, Handshake
 from broker.api.network.client_log import ClientLog
 from broker.api.network.connection import Connection
 from broker.api.network.dispatch import Dispatcher
+from broker.api.network.eviction import EvictionPolicy
 from broker.api.network.limits import (
     CONNECTIONS_ASSURED,
     POOLED_BUFFER_BYTES,
@@ -33,7 +34,6 @@ from broker.api.network.limits import (
     NodeAccount,
 )
 from broker.api.network.pending import contained
-from broker.api.network.places import Places
 from broker.api.network.proxy_protocol import Network
 from broker.api.network.unsent import UnsentResponses
 from broker.api.security.principal_rules import KEEP_NAMES, PrincipalRules
@@ -109,11 +109,11 @@ class Server:
         self._servers: list[Acceptor] = []
         self._connections: set[Connection] = set()
         self._by_address: Counter[str] = Counter()
-        self._places: Places[Connection | Handshake] = Places()
-        self._open: Places[Connection] = Places()
+        self._eviction: EvictionPolicy[Connection | Handshake] = EvictionPolicy()
+        self._open: EvictionPolicy[Connection] = EvictionPolicy()
         """The same without handshakes, which `max.connections` does not count."""
         self._displaced: set[Connection] = set()
-        """Connections that have yielded their place, until they are closed."""
+        """Evicted connections, until they are closed."""
         self.admits: Callable[[str], bool] = lambda principal: True
         """Whether the owner of a certificate may connect. False after a cut-off."""
         self._accepted = 0
@@ -294,7 +294,7 @@ class Server:
             return refusal
         self._connections.add(connection)
         self._by_address[address] += 1
-        self._places.add_guest(connection, address)
+        self._eviction.add_guest(connection, address)
         self._open.add_guest(connection, address)
         if len(self._connections) > budget.count_for(Use.SOCKETS, socket_buffers.GROWN_BYTES):
             connection.limit_socket_buffers()
@@ -315,33 +315,33 @@ class Server:
         count = len(self._connections) - len(self._displaced)
         fitting = 0 if budget.is_short else budget.count_for(Use.CONNECTIONS, CONNECTION_BYTES)
         if count >= self.limits.connections_max:
-            if not self._displace(self._open.make_room(address)):
+            if not self._displace(self._open.evict_for(address)):
                 return f"{self.limits.connections_max} connections are open (max.connections)"
         elif count >= max(fitting, _FEW_CONNECTIONS):
             self._crowded_ms = self.clock.now_ms()
             # Whatever its address: an operator may work on the machine that has most connections.
-            if not self._displace(self._open.make_room("")):
+            if not self._displace(self._open.evict_for("")):
                 return "the broker has no memory for more connections"
         return None
 
     def assign(self, connection: Connection, owner: str) -> None:
         if connection not in self._displaced:
-            self._places.add(connection, owner)
+            self._eviction.add(connection, owner)
             self._open.add(connection, owner)
 
     def note_handshake(self, handshake: Handshake, address: str | None) -> None:
         if address is None:
-            self._places.discard(handshake)
+            self._eviction.discard(handshake)
         else:
-            self._places.add_guest(handshake, address)
+            self._eviction.add_guest(handshake, address)
 
-    def make_room(self, address: str) -> bool:
-        return self._displace(self._places.make_room(address))
+    def evict_for(self, address: str) -> bool:
+        return self._displace(self._eviction.evict_for(address))
 
     def _displace(self, found: Connection | Handshake | None) -> bool:
         if found is None:
             return False
-        self._places.discard(found)
+        self._eviction.discard(found)
         if not isinstance(found, Handshake):
             self._open.discard(found)
             self._displaced.add(found)
@@ -362,7 +362,7 @@ class Server:
     def forget(self, connection: Connection, address: str) -> None:
         self._connections.discard(connection)
         self._displaced.discard(connection)
-        self._places.discard(connection)
+        self._eviction.discard(connection)
         self._open.discard(connection)
         self._by_address[address] -= 1
         if not self._by_address[address]:

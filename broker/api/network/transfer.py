@@ -1,21 +1,21 @@
 """The send side of one connection.
 
-The outbox sends slices of log files with sendfile, and other bytes through the transport. The
+The writer sends slices of log files with sendfile, and other bytes through the transport. The
 transport's write buffer has a high-water mark of 0, so `pause_writing` means that the buffer is not
 empty, and `resume_writing` that it is empty. Sendfile bypasses this buffer: it copies from the page
-cache to the socket. The outbox uses it only while the buffer is empty, so that the bytes stay in
+cache to the socket. The writer uses it only while the buffer is empty, so that the bytes stay in
 order. uvloop has no sendfile of its own and allows no watcher on a transport's descriptor. The
-outbox therefore duplicates the descriptor, and watches the duplicate until the socket is writable.
+writer therefore duplicates the descriptor, and watches the duplicate until the socket is writable.
 
 With TLS, and on systems without a reliable sendfile, slices are read in chunks and written like
 other bytes.
 
-Sendfile would block the event loop while it reads from the disk. So the outbox first checks whether
+Sendfile would block the event loop while it reads from the disk. So the writer first checks whether
 all of a chunk is in the page cache. If it is not, a small pool of threads reads the chunk ahead,
-and the outbox continues when that is done.
+and the writer continues when that is done.
 
 A slice of a log arrives here just appended or just checked (storage/checking.py). If the peer is so
-slow that this no longer holds, the outbox checks the rest again and sends the checked copies. At
+slow that this no longer holds, the writer checks the rest again and sends the checked copies. At
 damage it closes the connection, so that the client discards the response and fetches again.
 """
 
@@ -39,7 +39,7 @@ from storage.slices import LogSlice
 from storage.vfs import is_cached, read_if_cached
 
 CHUNK_BYTES: Final = 1024 * 1024
-"""The most that the outbox sends or reads ahead at once. After sending that much to a fast peer, it
+"""The most that the writer sends or reads ahead at once. After sending that much to a fast peer, it
 lets other connections run."""
 TLS_CHUNK_BYTES: Final = 256 * 1024
 INLINE_BYTES: Final = 16 * 1024
@@ -52,7 +52,7 @@ _reads: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Semaphore]]
 
 @runtime_checkable
 class FileSlice(Protocol):
-    """A range of a file. The outbox reads `fileno()` and `position` again for each chunk."""
+    """A range of a file. The writer reads `fileno()` and `position` again for each chunk."""
 
     @property
     def size(self) -> int: ...
@@ -76,7 +76,7 @@ class _Sending:
         self.check: SliceCheck | None = None
 
 
-class Outbox:
+class ResponseWriter:
     """Sends parts in order. All methods must be called on the event loop's thread.
 
     `on_drained` is called when bytes that had to wait were sent. `on_failure` is called once, with
@@ -146,7 +146,7 @@ class Outbox:
         return not self._blocked and not self._queue
 
     def write(self, data: bytes | bytearray) -> None:
-        """Send `data`, which the outbox owns from now on."""
+        """Send `data`, which the writer owns from now on."""
         if self._closed:
             return
         if self._blocked or self._queue:
@@ -372,5 +372,5 @@ def read_cached(source: FileSlice) -> bytes | None:
     try:
         data = read_if_cached(source.fileno(), source.position, size)
     except (OSError, ValueError):
-        return None  # the outbox meets the same error and closes the connection with its reason
+        return None  # the writer meets the same error and closes the connection with its reason
     return data if data is not None and len(data) == size else None

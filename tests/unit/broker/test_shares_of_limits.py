@@ -7,11 +7,11 @@ import threading
 import pytest
 
 from broker.api.fetching.sessions import FetchedPartition, FetchSessionCache
+from broker.api.network.eviction import GUESTS_ASSURED, EvictionPolicy
 from broker.api.network.limits import NodeAccount
-from broker.api.network.places import GUESTS_ASSURED, Places
 from broker.api.security.sasl.credentials import Derivations
 from broker.api.security.sasl.exchange import CannotCheck
-from broker.http import places as http
+from broker.http.connection_slots import ConnectionSlots
 from broker.http.metrics.route import SCRAPES_MAX, MetricsRoute
 from broker.http.routes import HttpRequest
 from broker.web.threads import Threads
@@ -23,17 +23,17 @@ from tests.support.waiting import SECONDS_MAX
 MIB = 1024 * 1024
 
 
-def test_strangers_take_few_places_from_users_and_then_displace_each_other():
-    places = Places()
+def test_strangers_take_few_connections_from_users_and_then_displace_each_other():
+    policy = EvictionPolicy()
     for number in range(1_000):
-        places.add(("user", number), "User:alice")
-    places.add(("user", "small"), "User:bob")
+        policy.add(("user", number), "User:alice")
+    policy.add(("user", "small"), "User:bob")
     displaced = []
     for number in range(500):
-        displaced.append(places.make_room("10.0.0.9"))
-        places.add_guest(("stranger", number), "10.0.0.9")
+        displaced.append(policy.evict_for("10.0.0.9"))
+        policy.add_guest(("stranger", number), "10.0.0.9")
         if number == 100:
-            places.add_guest("logs in", "10.0.0.7")
+            policy.add_guest("logs in", "10.0.0.7")
     assert displaced[:GUESTS_ASSURED] == [("user", number) for number in range(GUESTS_ASSURED)]
     assert {one[0] for one in displaced[GUESTS_ASSURED:]} == {"stranger"}
 
@@ -61,14 +61,14 @@ def test_waiting_requests_of_others_leave_each_owner_a_part():
 
 
 def test_a_busy_connection_of_the_site_yields_only_to_another_owner():
-    places, ended = http.Places(32), []
+    slots, ended = ConnectionSlots(32), []
     for number in range(10):
-        place = places.add("proxy")
-        place.is_idle, place.end = lambda: False, lambda number=number: ended.append(number)
-        assert places.enter_site(place, 10)
-        places.assign(place, "10.0.0.9" if number else "User:bob")
-    assert not places.enter_site(places.add("10.0.0.9"), 10)
-    assert places.enter_site(places.add("proxy"), 10)
+        slot = slots.add("proxy")
+        slot.is_idle, slot.end = lambda: False, lambda number=number: ended.append(number)
+        assert slots.enter_site(slot, 10)
+        slots.assign(slot, "10.0.0.9" if number else "User:bob")
+    assert not slots.enter_site(slots.add("10.0.0.9"), 10)
+    assert slots.enter_site(slots.add("proxy"), 10)
     assert ended == [1]
 
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from broker.api.network import transfer
-from broker.api.network.transfer import Outbox, read_cached
+from broker.api.network.transfer import ResponseWriter, read_cached
 from ottla.core.clock import ManualClock
 from ottla.core.slicing import Work
 from ottla.record.batch import patch_offset_and_epoch
@@ -94,25 +94,25 @@ async def test_a_slow_client_receives_no_byte_that_has_changed_since_the_check(
 
     class Sender(asyncio.Protocol):
         def pause_writing(self):
-            outbox.pause()
+            writer.pause()
 
         def resume_writing(self):
-            outbox.resume()
+            writer.resume()
 
     def close(_=None):
-        if outbox.is_empty or reports:
-            outbox.close()
+        if writer.is_empty or reports:
+            writer.close()
             loop.call_soon(transport.close)
 
     transport, _ = await loop.create_connection(Sender, sock=ours)
-    outbox = Outbox(loop, transport, readers, on_drained=close, on_failure=close)
-    outbox.write_parts([b"head", await Work(partial(checked, found)), b"end"])
-    assert outbox.held_bytes <= transfer.TLS_CHUNK_BYTES
+    writer = ResponseWriter(loop, transport, readers, on_drained=close, on_failure=close)
+    writer.write_parts([b"head", await Work(partial(checked, found)), b"end"])
+    assert writer.held_bytes <= transfer.TLS_CHUNK_BYTES
     found.origin.clock.advance(FRESH_MS + 1)
     if is_damaged:
         flip_at(found.file.path, len(data) - (400_000 if has_sendfile else 100))
-    reader, writer = await asyncio.open_connection(sock=theirs)
+    reader, peer = await asyncio.open_connection(sock=theirs)
     received, whole = await reader.read(), b"head" + data + b"end"
-    writer.close()
+    peer.close()
     is_prefix = whole.startswith(received)
     assert (is_prefix, len(received) < len(whole), bool(reports)) == (True, is_damaged, is_damaged)

@@ -10,7 +10,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.network import transfer
-from broker.api.network.transfer import INLINE_BYTES, TLS_CHUNK_BYTES, Outbox, read_cached
+from broker.api.network.transfer import INLINE_BYTES, TLS_CHUNK_BYTES, ResponseWriter, read_cached
 
 
 class FakeTransport:
@@ -19,7 +19,7 @@ class FakeTransport:
     def __init__(self) -> None:
         self.written: list[bytes] = []
         self.takes = 10**9  # bytes until it is full
-        self.outbox: Outbox | None = None
+        self.writer: ResponseWriter | None = None
         self.limits: tuple[int, int] | None = None
 
     def get_extra_info(self, name: str) -> object:
@@ -34,8 +34,8 @@ class FakeTransport:
     def write(self, data: bytes) -> None:
         self.written.append(bytes(data))
         self.takes -= len(data)
-        if self.takes < 0 and self.outbox is not None:
-            self.outbox.pause()
+        if self.takes < 0 and self.writer is not None:
+            self.writer.pause()
 
 
 class FakeLoop:
@@ -83,14 +83,14 @@ class Fixture:
         self.executor = LaterExecutor()
         self.broker = 0
         self.failures: list[str] = []
-        self.outbox = Outbox(
+        self.writer = ResponseWriter(
             cast(asyncio.AbstractEventLoop, self.loop),
             cast(asyncio.Transport, self.transport),
             self.executor,
             on_drained=self._on_drained,
             on_failure=self.failures.append,
         )
-        self.transport.outbox = self.outbox
+        self.transport.writer = self.writer
 
     def _on_drained(self) -> None:
         self.broker += 1
@@ -114,25 +114,25 @@ def test_pausing_means_that_the_transports_buffer_is_not_empty() -> None:
 def test_bytes_go_straight_to_the_transport_and_queue_while_it_is_full() -> None:
     f = Fixture()
     f.transport.takes = 4
-    f.outbox.write(b"first")
-    f.outbox.write(b"second")
-    f.outbox.write_parts([b"third", b""])
+    f.writer.write(b"first")
+    f.writer.write(b"second")
+    f.writer.write_parts([b"third", b""])
     assert f.transport.written == [b"first"]
-    assert f.outbox.unsent_bytes == 6 + 5 + 1
-    assert not f.outbox.is_empty
+    assert f.writer.unsent_bytes == 6 + 5 + 1
+    assert not f.writer.is_empty
     f.transport.takes = 100
-    f.outbox.resume()
+    f.writer.resume()
     assert f.sent == b"firstsecondthird"
-    assert f.outbox.is_empty
-    assert f.outbox.unsent_bytes == 0
+    assert f.writer.is_empty
+    assert f.writer.unsent_bytes == 0
     assert f.broker == 1
 
 
 def test_slices_keep_their_place_between_bytes(log: Path) -> None:
     f = Fixture()
     content = log.read_bytes()
-    f.outbox.write_parts([b"head", Slice(log, 10, TLS_CHUNK_BYTES + 5), b"tail"])
-    f.outbox.write(b"next")
+    f.writer.write_parts([b"head", Slice(log, 10, TLS_CHUNK_BYTES + 5), b"tail"])
+    f.writer.write(b"next")
     f.loop.run()
     assert f.sent == b"head" + content[10 : 10 + TLS_CHUNK_BYTES + 5] + b"tailnext"
     assert max(map(len, f.transport.written)) == TLS_CHUNK_BYTES
@@ -141,24 +141,24 @@ def test_slices_keep_their_place_between_bytes(log: Path) -> None:
 def test_a_slice_stops_when_the_peer_takes_no_more(log: Path) -> None:
     f = Fixture()
     f.transport.takes = 100
-    f.outbox.write_parts([Slice(log, 0, 3 * TLS_CHUNK_BYTES)])
+    f.writer.write_parts([Slice(log, 0, 3 * TLS_CHUNK_BYTES)])
     assert len(f.sent) == TLS_CHUNK_BYTES
-    assert f.outbox.unsent_bytes == 2 * TLS_CHUNK_BYTES + 1
+    assert f.writer.unsent_bytes == 2 * TLS_CHUNK_BYTES + 1
     f.transport.takes = 10**9
-    f.outbox.resume()
+    f.writer.resume()
     f.loop.run()
     assert f.sent == log.read_bytes()
-    assert f.outbox.is_empty
+    assert f.writer.is_empty
 
 
 @pytest.mark.parametrize("is_file", [True, False])
 def test_other_connections_get_a_turn_during_a_large_response(log: Path, is_file: bool) -> None:
     f = Fixture()
-    f.outbox.write_parts(
+    f.writer.write_parts(
         [Slice(log, 0, 3 * TLS_CHUNK_BYTES) if is_file else log.read_bytes(), b"end"]
     )
     assert len(f.sent) == TLS_CHUNK_BYTES
-    f.outbox.write(b"later")
+    f.writer.write(b"later")
     f.loop.run()
     assert len(f.sent) == 2 * TLS_CHUNK_BYTES
     f.loop.run()
@@ -170,8 +170,8 @@ def test_cold_data_is_read_ahead_off_the_loop(log: Path, monkeypatch: pytest.Mon
     cached = [False, True]
     monkeypatch.setattr(transfer, "is_cached", lambda *_: cached.pop(0))
     f = Fixture()
-    f.outbox.write_parts([b"head", Slice(log, 0, 100), b"tail"])
-    f.outbox.write(b"next")
+    f.writer.write_parts([b"head", Slice(log, 0, 100), b"tail"])
+    f.writer.write(b"next")
     assert f.sent == b"head"
     assert len(f.executor.jobs) == 1
     f.loop.run()
@@ -184,10 +184,10 @@ def test_cold_data_is_read_ahead_off_the_loop(log: Path, monkeypatch: pytest.Mon
 def test_a_segment_cut_short_ends_the_connection_once(log: Path) -> None:
     f = Fixture()
     end = log.stat().st_size
-    f.outbox.write_parts([b"head", Slice(log, end - 10, 20), b"tail"])
+    f.writer.write_parts([b"head", Slice(log, end - 10, 20), b"tail"])
     assert f.failures == ["sending records failed: the log segment was cut short"]
-    f.outbox.write(b"never")
-    f.outbox.resume()
+    f.writer.write(b"never")
+    f.writer.resume()
     assert f.sent == b"head" + log.read_bytes()[-10:]
     assert len(f.failures) == 1
 
@@ -200,16 +200,16 @@ def test_an_error_of_the_disk_ends_the_connection(
 
     monkeypatch.setattr(transfer, "is_cached", broken)
     f = Fixture()
-    f.outbox.write_parts([Slice(log, 0, 20)])
+    f.writer.write_parts([Slice(log, 0, 20)])
     assert f.failures == ["sending records failed: [Errno 5] Input/output error"]
 
 
 def test_nothing_is_sent_after_close(log: Path) -> None:
     f = Fixture()
-    f.outbox.pause()
-    f.outbox.write_parts([b"head", Slice(log, 0, 20)])
-    f.outbox.close()
-    f.outbox.resume()
+    f.writer.pause()
+    f.writer.write_parts([b"head", Slice(log, 0, 20)])
+    f.writer.close()
+    f.writer.resume()
     assert f.sent == b""
     assert f.broker == 0
 

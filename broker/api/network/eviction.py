@@ -1,4 +1,4 @@
-"""Which connection yields to a new one, when a broker has no place for it. Pure."""
+"""Chooses the connection that a broker closes for a new one when it is at its limit. Pure."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from broker.common.fair_share import Holders
 T = TypeVar("T")
 
 GUESTS_ASSURED: Final = 32
-"""So many clients can always authenticate, or a quarter of the places if that is less."""
+"""So many clients can always authenticate, or a quarter of all connections if that is less."""
 
 
-class Places(Generic[T]):
+class EvictionPolicy(Generic[T]):
     """The connections of a broker.
 
     A *guest* has not finished its handshake or its login, and counts for its address. Every other
@@ -20,7 +20,7 @@ class Places(Generic[T]):
 
     Nobody knows a newcomer's user yet. Newcomers therefore displace the owner with the most
     connections only while there are few guests, and then each other. A stranger without a password
-    can thus take no more than GUESTS_ASSURED places from the users.
+    can thus evict at most GUESTS_ASSURED connections of users.
     """
 
     def __init__(self) -> None:
@@ -38,8 +38,8 @@ class Places(Generic[T]):
         self._guests.discard(connection)
         self._owned.discard(connection)
 
-    def make_room(self, address: str) -> T | None:
-        """Remove and return the connection that yields to a new one. None: the new one yields."""
+    def evict_for(self, address: str) -> T | None:
+        """Remove and return the connection to close for a new one. None: refuse the new one."""
         has_few_guests = len(self._guests) < min(GUESTS_ASSURED, len(self._owned) // 3)
         found = self._owned.displaced_by(address) if has_few_guests else None
         if found is None:

@@ -1,4 +1,4 @@
-"""The places of HTTP connections, and which connection yields to a new one."""
+"""The slots of HTTP connections, and which connection is closed for a new one."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from collections.abc import Callable
 from broker.common.fair_share import Holders
 
 
-class Place:
+class ConnectionSlot:
     """One connection. `end` closes it."""
 
-    def __init__(self, places: Places, address: str) -> None:
-        self.places = places
+    def __init__(self, slots: ConnectionSlots, address: str) -> None:
+        self.slots = slots
         self.address = address
         self.is_idle: Callable[[], bool] = lambda: True
         """Whether the connection only waits for its peer, so that closing it loses no work."""
         self.end: Callable[[], object] = lambda: None
 
 
-class Places:
+class ConnectionSlots:
     """Connections that use the site count for their user, and all others for their address.
 
-    The others always have `assured` places, which the site cannot take. If no place is free, the
+    The others always have `assured` slots, which the site cannot take. If no slot is free, the
     owner with the most connections loses its oldest idle one. It does so even for a newcomer with
     the same address, which may be a probe behind the same proxy. If none is idle, the owner loses
     its oldest connection, but only to an owner that has fewer.
@@ -29,42 +29,42 @@ class Places:
 
     def __init__(self, assured: int) -> None:
         self._assured = assured
-        self._site: Holders[Place] = Holders()
-        self._others: Holders[Place] = Holders()
+        self._site: Holders[ConnectionSlot] = Holders()
+        self._others: Holders[ConnectionSlot] = Holders()
 
     def __len__(self) -> int:
         return len(self._site) + len(self._others)
 
-    def add(self, address: str) -> Place:
-        place = Place(self, address)
-        self._others.add(place, address)
-        return place
+    def add(self, address: str) -> ConnectionSlot:
+        slot = ConnectionSlot(self, address)
+        self._others.add(slot, address)
+        return slot
 
-    def discard(self, place: Place) -> None:
-        self._site.discard(place)
-        self._others.discard(place)
+    def discard(self, slot: ConnectionSlot) -> None:
+        self._site.discard(slot)
+        self._others.discard(slot)
 
-    def make_room(self, address: str) -> bool:
-        """Close a connection for a new one from this address. False if none has to yield."""
+    def evict_for(self, address: str) -> bool:
+        """Close a connection for a new one from this address. False if none may be closed."""
         if len(self._others) < self._assured and self._displace(self._site, address):
             return True
         return self._displace(self._others, address)
 
-    def enter_site(self, place: Place, connections_max: int) -> bool:
-        """Count a connection for the site. False if the site has no place for it."""
-        if place in self._others:
-            if len(self._site) >= connections_max and not self._displace(self._site, place.address):
+    def enter_site(self, slot: ConnectionSlot, connections_max: int) -> bool:
+        """Count a connection for the site. False if the site has no slot for it."""
+        if slot in self._others:
+            if len(self._site) >= connections_max and not self._displace(self._site, slot.address):
                 return False
-            self._others.discard(place)
-            self._site.add(place, place.address)
+            self._others.discard(slot)
+            self._site.add(slot, slot.address)
         return True
 
-    def assign(self, place: Place, owner: str) -> None:
+    def assign(self, slot: ConnectionSlot, owner: str) -> None:
         """A connection of the site counts for this user or address, as of its latest request."""
-        if place in self._site:
-            self._site.add(place, owner)
+        if slot in self._site:
+            self._site.add(slot, owner)
 
-    def _displace(self, holders: Holders[Place], owner: str) -> bool:
+    def _displace(self, holders: Holders[ConnectionSlot], owner: str) -> bool:
         idle = (one for one in holders.of_largest_owner() if one.is_idle())
         found = next(idle, None) or holders.displaced_by(owner)
         if found is None:
