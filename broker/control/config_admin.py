@@ -142,7 +142,7 @@ class FeatureAdmin:
             update_features=pb.UpdateFeatures(
                 updates=[
                     pb.FeatureUpdate(name=name, level=level, downgrade=downgrade)
-                    for name, level, downgrade in wanted
+                    for name, level, downgrade in paced(wanted)
                     if name not in FOLLOWING and (downgrade or IMPLIED.get(name) != level)
                 ],
                 validate_only=validate_only,

@@ -178,7 +178,7 @@ def _results(
     users = [one.user for one in alteration.upsertions] + [one.user for one in alteration.deletions]
     return {
         user: (ErrorCode(result.error_code), result.message or None)
-        for user, result in zip(users, outcome.result.items, strict=True)
+        for user, result in paced(zip(users, outcome.result.items, strict=True))
     }
 
 

@@ -21,7 +21,7 @@ from tests.support.turns.measuring import LISTENER
 
 @pytest.fixture(autouse=True)
 def every_step_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(f"{Work.__module__}.TURN_MS", 0)
+    monkeypatch.setattr("ottla.core.slicing.turns.TURN_MS", 0)
 
 
 def paused(handler: Any, cluster: LargeCluster, request: Any) -> Work[Any]:
