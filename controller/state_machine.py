@@ -27,6 +27,7 @@ from controller.rules import rules_of
 from controller.state import ClusterState, Record
 from controller.upgrades import THIS_RELEASE
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.slicing import no_pauses
 from storage.interpreter import computing
 
 logger = logging.getLogger(__name__)
@@ -108,6 +109,7 @@ class MetadataStateMachine:
         self._state = ClusterState()
         self._offset = 0
 
+    @no_pauses
     def apply(self, index: int, term: int, command: bytes) -> bytes:
         """Decide `command` and apply its records. Returns the encoded Result."""
         with computing():

@@ -23,6 +23,7 @@ from functools import partial
 
 from ottla.core.clock import node_timestamp_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.slicing import no_pauses
 from ottla.record.batch import (
     BatchHeader,
     patch_log_append_time,
@@ -109,6 +110,7 @@ class Log(LocalLog):
 
     # Appending
 
+    @no_pauses
     def append_as_leader(
         self,
         batch: memoryview,
@@ -165,6 +167,7 @@ class Log(LocalLog):
             marker is not None and is_abort(marker),
         )
 
+    @no_pauses
     def append_as_follower(self, batches: memoryview) -> None:
         """Append whole batches from the leader as they are; all are checked before any is written.
 
@@ -198,6 +201,7 @@ class Log(LocalLog):
             if is_empty:  # `_begin_with` may have begun the log anew
                 self.advance_log_start(min(start_offset, self.log_end_offset))
 
+    @no_pauses
     def append_placeholder(self, end_offset: int, leader_epoch: int) -> None:
         """Cover the offsets up to `end_offset`, which are damaged at the leader, as damaged."""
         self._health.check_usable()

@@ -15,7 +15,17 @@ from functools import partial
 from typing import Any, Final, TypeAlias, TypeVar, cast
 
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import AT_ONCE, SLICED, Brief, Pace, TooLong, Work, current_work, wait
+from ottla.core.slicing import (
+    AT_ONCE,
+    SLICED,
+    Brief,
+    Pace,
+    TooLong,
+    Work,
+    current_work,
+    no_pauses,
+    wait,
+)
 from storage.threads import readers
 from storage.vfs import NotCached, from_cache
 
@@ -149,6 +159,7 @@ def computed(key: Hashable, compute: Callable[[Pace], T]) -> T:
     return cast(T, outcomes[key])
 
 
+@no_pauses
 def _attempt(look_up: Callable[[], T], outcomes: dict[Hashable, Any]) -> T:
     _running.outcomes = outcomes
     try:

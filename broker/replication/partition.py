@@ -9,6 +9,7 @@ from broker.replication.replica import Replica
 from broker.replication.state.partition_machine import Role
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import no_pauses
 from ottla.record.control import end_transaction_batch
 from storage.lookups import NotDownloaded
 
@@ -73,6 +74,7 @@ class Partition(Replica):
 
     # ---- writing
 
+    @no_pauses
     def append(
         self,
         batch: memoryview,
@@ -146,6 +148,7 @@ class Partition(Replica):
             result.duplicate,
         )
 
+    @no_pauses
     def append_marker(self, marker: TransactionMarker) -> Appended:
         """Append a transaction's commit or abort marker.
 

@@ -30,6 +30,7 @@ from broker.replication.traffic import TopicTraffic
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import no_pauses
 from ottla.record.batch import patch_offset_and_epoch
 
 if TYPE_CHECKING:
@@ -339,6 +340,7 @@ class Replica:
 
     # ---- metadata and time
 
+    @no_pauses
     def apply(self, view: PartitionView) -> None:
         """Apply committed metadata."""
         log = self.log
@@ -503,6 +505,7 @@ class Replica:
             self._tell_leadership(False)
         self.wake_fetchers()
 
+    @no_pauses
     def run(self, effects: Iterable[Effect]) -> None:
         """Perform the state machine's effects in order."""
         for effect in effects:

@@ -22,6 +22,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
+from ottla.core.slicing import run_coroutine
 from tests.simulation.loop import PROCESS, Process, Unhandled, VirtualLoop
 from tests.simulation.streams import End, Stream
 
@@ -226,7 +227,7 @@ class Network:
             self._respond(caller, target, response, None, Unreachable("refused"))
             return
         self.note_delivery(caller.host, target.name)
-        task = process.spawn(_serve(listener, kind, request))
+        task = process.spawn(_serve(listener, kind, request, self.delivered))
 
         def served(done: asyncio.Task[Any]) -> None:
             if done.cancelled():
@@ -321,5 +322,7 @@ class Network:
         return True
 
 
-async def _serve(listener: Listener, kind: str, request: Any) -> Any:
-    return await listener.serve(kind, request)
+async def _serve(listener: Listener, kind: str, request: Any, number: int) -> Any:
+    """Every second call may pause, as a large request does."""
+    serving = listener.serve(kind, request)
+    return await (run_coroutine(serving) if number % 2 else serving)

@@ -21,6 +21,7 @@ def test_nothing_acknowledged_is_lost_whatever_fails() -> None:
     report, failed = run_many(SEEDS, JOBS)
     assert not failed, [(outcome.seed, outcome.violation) for outcome in failed]
     assert report.counts["delivered events"] >= EVENTS_MIN
+    assert report.counts["pauses of long work"] >= 1_000
     assert not missing_faults(report)
     assert report.counts["recoveries"] == len(SEEDS)
     for what in ("truncations", "elections from the ELR", "elections by log ends"):

@@ -21,6 +21,7 @@ from broker.replication.state import disk_delay, partition_machine
 from controller.settings import ControllerSettings
 from controller.upgrades import FIRST_RELEASE, THIS_RELEASE
 from ottla.core.errors import ErrorCode
+from ottla.core.slicing import guard
 from tests.simulation.broker_node import CLUSTER_ID, BrokerNode
 from tests.simulation.clients import RECORDS_MS, Client, Consumer, Producer
 from tests.simulation.controller_node import ControllerNode
@@ -39,9 +40,11 @@ from tests.simulation.reassigner import Reassigner
 from tests.simulation.report import EventLog, Report, report_of
 from tests.simulation.settings import Settings
 from tests.simulation.upgrader import Upgrader
+from tests.support.pauses import pausing_everywhere
 
 FLEETING = "fleeting"
 """A topic that is deleted and made anew."""
+_PAUSES_S = (0,) * 21 + (0.001, 0.002, 0.01)
 
 
 class World:
@@ -454,9 +457,20 @@ def observed(world: World) -> Iterator[None]:
     """Logs tell the ledger; nothing is drawn from the system's randomness; no collector runs."""
     chance = world.random()
     log = type("WatchedLog", (ObservedLog,), {"ledger": world.ledger})
+    lengths = Random(world.seed)
+
+    async def pause() -> None:
+        """Ready callbacks run in every pause. Messages and timers need one that takes time."""
+        seconds = lengths.choice(_PAUSES_S)
+        if seconds or world.loop.ready:
+            world.counts["pauses of long work"] += 1
+            await asyncio.sleep(seconds)
+
     gc.disable()
     try:
         with (
+            pausing_everywhere(pause),
+            mock.patch.object(guard, "report", world._fail),
             mock.patch.object(storage.manager, "Log", log),
             # Rounds end in the middle of a queue, and a slow disk has consequences in seconds.
             mock.patch.object(storage.writer, "ROUND_BYTES_MAX", 400),

@@ -50,7 +50,7 @@ from broker.coordinators.runtime.deadlines import Sweep, earlier
 from broker.coordinators.runtime.machine import Moment, Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.slicing import paced, pause
+from ottla.core.slicing import no_pauses, paced, pause
 
 if TYPE_CHECKING:
     from broker.coordinators.groups.mirrored_offsets import MirroredOffsets, OffsetCopy
@@ -140,6 +140,7 @@ class GroupMachine:
     def decode(self, key: bytes, value: bytes | None) -> Record | None:
         return records.decode(key, value)
 
+    @no_pauses
     def replay(self, record: Record, producer_id: int | None = None) -> None:
         if isinstance(record, OffsetRecord):
             if producer_id is None:
@@ -166,6 +167,7 @@ class GroupMachine:
         if group.is_gone:
             self._surroundings.drop(group_id)
 
+    @no_pauses
     def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
         for number, record in self.pending.end(producer_id):
             if is_commit:

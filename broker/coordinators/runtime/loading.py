@@ -91,7 +91,7 @@ class _Replay:
 
     def batches(self, data: bytes, offset: int) -> int:
         """Replay whole batches from `offset` on. Return the offset after them."""
-        for position, header in paced(iter_headers(data)):
+        for position, header in iter_headers(data):
             if header.is_control:
                 _replay_marker(self._machine, data, position, header)
             else:

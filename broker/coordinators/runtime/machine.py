@@ -8,8 +8,8 @@ state that is in its log. The runtime handles a request in four steps:
     machine.replay(record)            for each record, in the same step: no other step in between
     the runtime sends the responses   once everything that the decision saw is committed
 
-Code that may take long calls `ottla.core.slicing.pause`. The machine does not change during the
-pause, but the cluster's metadata may.
+Only a decision may call `ottla.core.slicing.pause`. The machine does not change during the pause,
+but the cluster's metadata may. `encode`, `replay` and `replay_end` must not pause.
 
 State that is not in the log, such as deadlines and waiting requests, may change in `decide`. It is
 lost with the leadership. A failed append discards the whole machine.

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, TypeVar, cast
-
-from ottla.core.slicing import paced, paced_sorted
+from typing import TypeVar
 
 TopicT = TypeVar("TopicT", str, bytes)
 
@@ -13,12 +11,6 @@ TopicT = TypeVar("TopicT", str, bytes)
 def by_topic(partitions: Iterable[tuple[TopicT, int]]) -> list[tuple[TopicT, list[int]]]:
     """Return (topic, partitions) for each topic, both sorted. A topic is a name or an id."""
     topics: dict[TopicT, list[int]] = {}
-    for topic, index in paced(partitions):
+    for topic, index in partitions:
         topics.setdefault(topic, []).append(index)
-    return [(topic, sorted(topics[topic])) for topic in in_order(topics)]
-
-
-def in_order(topics: Iterable[TopicT]) -> Iterable[TopicT]:
-    """Sort names or ids, with pauses."""
-    ordered: Iterable[Any] = paced_sorted(cast(Any, topics))
-    return ordered
+    return [(topic, sorted(topics[topic])) for topic in sorted(topics)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
@@ -17,7 +17,7 @@ from broker.replication.interfaces import TransactionMarker
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import FREE_STEPS, Work, paced, pause
+from ottla.core.slicing import FREE_STEPS, Steps, detach, no_pauses, pause
 from ottla.record.build import RECORD_OVERHEAD_MAX, BatchBuilder
 
 logger = logging.getLogger(__name__)
@@ -27,8 +27,9 @@ RESPONSES_PER_TURN: Final = 32
 """How many responses of one decision are released in a turn of the loop. Each is then encoded and
 sent, and a classic group's round ends with one for each member."""
 
-_FREED_AT_ONCE: Final = 1_000
-"""Records. Freeing 100,000 in one go would take 10 ms."""
+PART_BYTES: Final = 32 * 1024
+"""A decision with more bytes of records is written in parts of this size, with pauses in between.
+A commit of 100,000 offsets would otherwise occupy the event loop for a second."""
 
 PRODUCER_REFUSALS: Final = frozenset(
     {ErrorCode.TRANSACTION_COORDINATOR_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH}
@@ -77,8 +78,8 @@ class Shard(Generic[MachineT]):
     Responses whose records were appended earlier still wait for the high watermark. All other
     waiting requests fail at once.
 
-    A long step pauses, so that the event loop serves others. The shard is then busy: later steps
-    wait in the order of their arrival, and none sees a step that is half done.
+    A long decision pauses, so that the event loop serves others. The shard is then busy: later
+    steps wait in the order of their arrival, and none sees a step that is half done.
     """
 
     __slots__ = (
@@ -90,7 +91,6 @@ class Shard(Generic[MachineT]):
         "_limits",
         "_on_progress",
         "_steps",
-        "_task",
         "_waiting",
         "ending_producers",
         "failure_count",
@@ -138,7 +138,6 @@ class Shard(Generic[MachineT]):
         self._commits: deque[_Commit] = deque()
         self._on_progress = on_progress
         self._steps: deque[Callable[[], None]] = deque()  # the first one is running
-        self._task: asyncio.Future[None] | None = None
         self._is_deadline_queued = False
 
     @property
@@ -198,11 +197,7 @@ class Shard(Generic[MachineT]):
     def _queue(self, step: Callable[[], None]) -> None:
         self._steps.append(step)
         if len(self._steps) == 1:
-            work = Work(self._take_steps)
-            if work.advance():
-                work.result()
-            else:
-                self._task = asyncio.ensure_future(work)
+            detach(self._take_steps)
 
     def _take_steps(self) -> None:
         while self._steps:
@@ -233,20 +228,24 @@ class Shard(Generic[MachineT]):
             if ticket is None:
                 raise
             turn.respond(ticket, error)
+        for _ in self._carry_out(machine, turn, ticket):
+            pause(FREE_STEPS + 1)
+        for note in turn.notes:
+            pause()
+            logger.info("%s: %s", self, note)
+
+    @no_pauses
+    def _carry_out(self, machine: MachineT, turn: Turn[Any], ticket: Ticket | None) -> Steps[None]:
+        """Append, replay and respond. Yields only between the parts of a large decision."""
         if turn.records:
-            refusal = self._append(machine, turn)
+            refusal = yield from self._append(machine, turn)
             if refusal is not None:
                 turn.responses = [] if ticket is None else [(ticket, refusal)]
-        for note in paced(turn.notes):
-            logger.info("%s: %s", self, note)
         for what, label, number in turn.counts:
             self._counts[what, label] += number
         self._respond(turn.responses)
-        while len(turn.records) > _FREED_AT_ONCE:
-            del turn.records[-_FREED_AT_ONCE:]
-            pause(_FREED_AT_ONCE)
 
-    def _append(self, machine: MachineT, turn: Turn[Any]) -> ProtocolError | None:
+    def _append(self, machine: MachineT, turn: Turn[Any]) -> Steps[ProtocolError | None]:
         """Append all records, then replay them.
 
         Return an error if the log refused the records because of their producer. Nothing has
@@ -254,34 +253,34 @@ class Shard(Generic[MachineT]):
         """
         end = self.tail
         producer = turn.producer
+        builder, part_bytes, part_ends = BatchBuilder(), 0, set()
         try:
-            for builder in self._batches(machine, turn):
-                if self.is_closed:  # during a pause
-                    raise ProtocolError(ErrorCode.NOT_COORDINATOR)
-                end = self._append_batch(builder, producer)
+            for number, record in enumerate(turn.records):
+                key, value = machine.encode(record)
+                size = len(key) + len(value or b"") + RECORD_OVERHEAD_MAX
+                if builder.count and builder.size + size > self._limits.batch_bytes_max:
+                    end = self._append_batch(builder, producer)
+                    builder = BatchBuilder()
+                builder.append(key, value, (), turn.moment.timestamp_ms)
+                part_bytes += size
+                if part_bytes > PART_BYTES:
+                    part_bytes = 0
+                    part_ends.add(number)
+                    yield
+            end = self._append_batch(builder, producer)
         except ProtocolError as error:
             if producer is None or end != self.tail or error.code not in PRODUCER_REFUSALS:
                 raise
             return error
         producer_id = None if producer is None else producer[0]
-        for record in paced(turn.records):
+        for number, record in enumerate(turn.records):
             machine.replay(record, producer_id)
+            if number in part_ends:
+                yield
         self.tail = end
         self.failure_count = 0
         self._backoff.reset()
         return None
-
-    def _batches(self, machine: MachineT, turn: Turn[Any]) -> Iterator[BatchBuilder]:
-        timestamp_ms = turn.moment.timestamp_ms
-        builder = BatchBuilder()
-        for record in paced(turn.records):
-            key, value = machine.encode(record)
-            size = len(key) + len(value or b"") + RECORD_OVERHEAD_MAX
-            if builder.count and builder.size + size > self._limits.batch_bytes_max:
-                yield builder
-                builder = BatchBuilder()
-            builder.append(key, value, (), timestamp_ms)
-        yield builder
 
     def end_transaction(
         self, ticket: Ticket, future: asyncio.Future[Any], marker: TransactionMarker
@@ -311,6 +310,8 @@ class Shard(Generic[MachineT]):
         self.submit(ticket, future, decide)
 
     def _append_batch(self, builder: BatchBuilder, producer: tuple[int, int] | None) -> int:
+        if self.is_closed:  # during a pause
+            raise ProtocolError(ErrorCode.NOT_COORDINATOR)
         if producer is None:
             batch = builder.build()
         else:

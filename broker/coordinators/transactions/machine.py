@@ -27,7 +27,7 @@ from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import VALID_PREVIOUS, TransactionState
 from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import paced
+from ottla.core.slicing import no_pauses, paced
 
 IDS_PER_TURN: Final = 200
 """How many ids one `on_deadline` checks. The others stay due."""
@@ -106,6 +106,7 @@ class TransactionMachine:
     def decode(self, key: bytes, value: bytes | None) -> Record | None:
         return records.decode(key, value)
 
+    @no_pauses
     def replay(self, record: Record, producer_id: int | None = None) -> None:
         name, stored = record.transactional_id, record.transaction
         self.mark = record.mark or self.mark
@@ -123,6 +124,7 @@ class TransactionMachine:
         if stored.state.is_prepared:
             self._prepared[name] = self._unclaimed[name] = None
 
+    @no_pauses
     def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
         """Does nothing, because the records of this log are not transactional themselves."""
         return False

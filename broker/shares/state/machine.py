@@ -13,7 +13,7 @@ from broker.shares.state.operations import Kind, Operation, Outcome
 from broker.shares.state.records import Record, Snapshot, Tombstone, Update
 from broker.shares.state.transitions import apply
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import paced
+from ottla.core.slicing import no_pauses, paced
 
 REWRITE_COST_MAX: Final = 1_000
 """Limit for one decision of `rewrite`. A batch costs 1."""
@@ -118,6 +118,7 @@ class ShareStateMachine:
     def decode(self, key: bytes, value: bytes | None) -> Record | None:
         return records.decode(key, value)
 
+    @no_pauses
     def replay(self, record: Record, producer_id: int | None = None) -> None:
         key = record.key
         match record:
@@ -136,6 +137,7 @@ class ShareStateMachine:
             case _:
                 assert_never(record)
 
+    @no_pauses
     def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
         """No record of this topic belongs to a transaction."""
         return False

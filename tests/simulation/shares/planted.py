@@ -39,6 +39,7 @@ _LATE = _under("calls repeated", "crash", updates_per_snapshot=0, echo_share=1.0
 _CUTS = _under("cut between two", "pause of a broker", "slow link", workers=6)
 _RESETS = _under("calls repeated", reset_pause_s=0.4)
 
+_ONE_STEP = "15: decide, append and replay are one step"
 _ONE_LOCK = "27: no record is acquired by two members at once"
 _DELIVERED = "28: a record is delivered until it is accepted, rejected or past its limit"
 _COUNTS = "29: a delivery count never falls, and never exceeds the limit"
@@ -54,6 +55,8 @@ def _planted(
 
 
 SHARE_PLANTED = (
+    _planted("pause before the append", _ONE_STEP, patches.pause_before_the_append, _CALM),
+    _planted("pause lets steps overlap", _ONE_STEP, patches.steps_overlap, _LATE),
     _planted("locked records delivered", _ONE_LOCK, patches.locked_records_delivered, _CALM),
     _planted("renewal ignored", _ONE_LOCK, patches.renewal_ignored, _CALM),
     _planted("owner not checked", _ONE_LOCK, patches.owner_not_checked, _CALM),

@@ -20,6 +20,8 @@ from broker.shares.state import transitions
 from broker.shares.state.interfaces import DeliveryState, ShareState
 from broker.shares.state.machine import ShareStateMachine
 from broker.shares.state.operations import Operation
+from ottla.core.errors import ProtocolError
+from ottla.core.slicing import Steps, detach, pause
 from tests.simulation.planted_patches import Patch
 
 
@@ -27,6 +29,33 @@ def _around(target: Any, name: str, broken: Any) -> list[Patch]:
     """`broken` receives the real function, and then its arguments."""
     real = getattr(target, name)
     return [(target, name, lambda *arguments: broken(real, *arguments))]
+
+
+# ---- pauses
+
+
+def pause_before_the_append() -> list[Patch]:
+    return _around(ShareStateMachine, "encode", lambda real, *given: (pause(), real(*given))[1])
+
+
+def steps_overlap() -> list[Patch]:
+    """Other steps of the shard run between a decision and its append. No guard sees this pause."""
+
+    def carry_out(real: Any, *given: Any) -> Steps[None]:
+        yield from [None] * 20
+        yield from real(*given)
+
+    def queue(shard: Shard[Any], step: Any) -> None:
+        def run() -> None:
+            try:
+                step()
+            except ProtocolError as error:
+                shard.discard(error)
+            shard._on_progress(shard)
+
+        detach(run)
+
+    return [*_around(Shard, "_carry_out", carry_out), (Shard, "_queue", queue)]
 
 
 # ---- locks

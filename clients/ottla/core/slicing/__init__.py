@@ -5,7 +5,7 @@
 
 from ottla.core.slicing.guard import no_pauses
 from ottla.core.slicing.pace import AT_ONCE, SLICED, Brief, Pace, TooLong
-from ottla.core.slicing.steps import ITEMS_PER_TURN, Steps, each, finish, for_each, run_steps
+from ottla.core.slicing.steps import ITEMS_PER_TURN, Steps, T, each, finish, for_each, run_steps
 from ottla.core.slicing.turns import GC_THRESHOLDS, TURN_MS, SharedTurns
 from ottla.core.slicing.work import (
     FREE_STEPS,
@@ -34,6 +34,7 @@ __all__ = [
     "Pace",
     "SharedTurns",
     "Steps",
+    "T",
     "TooLong",
     "Work",
     "check_after_pauses",

@@ -1,19 +1,26 @@
 import asyncio
 from collections.abc import Coroutine
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, cast
 
+import pytest
+
 from ottla.core.clock import ManualClock
+from ottla.core.errors import InvariantError
 from ottla.core.slicing import (
     FREE_STEPS,
     TURN_MS,
     SharedTurns,
     Work,
     for_each,
+    guard,
+    no_pauses,
     paced,
     paced_sorted,
     pause,
     run_coroutine,
+    wait,
 )
 from ottla.core.slicing.turns import RESUMED_MAX
 
@@ -143,3 +150,42 @@ def test_many_names_are_sorted_in_slices() -> None:
         assert await Work(lambda: [*paced_sorted(names)]) == sorted(names)
 
     asyncio.run(story())
+
+
+@no_pauses
+def mutate(change: Any) -> Any:
+    return change()
+
+
+@pytest.mark.parametrize("call", [pause, partial(paced, ()), partial(wait, None)])
+def test_a_pause_in_a_mutator_fails_even_if_none_is_due(call: Any) -> None:
+    with pytest.raises(InvariantError):
+        mutate(call)
+    work = Work(partial(mutate, call))
+    assert work.advance()
+    with pytest.raises(InvariantError, match="inside mutate"):
+        work.result()
+
+
+def test_a_node_skips_a_pause_in_a_mutator_and_logs_it_once(monkeypatch, caplog) -> None:
+    monkeypatch.setattr(guard, "is_strict", False)
+    monkeypatch.setattr(guard, "_reported", set())
+
+    async def story() -> None:
+        work = Work(partial(mutate, partial(count_to, 1_000)))
+        assert work.advance()
+        assert work.result() == 1_000
+
+    longest_turn_ms(story())
+    assert ["inside mutate" in line for line in caplog.messages] == [True]
+
+
+def test_a_mutator_restricts_neither_the_work_that_it_starts_nor_other_threads() -> None:
+    async def story() -> None:
+        work = Work(partial(count_to, 1_000))
+        assert not mutate(work.advance)
+        assert await work == 1_000
+
+    longest_turn_ms(story())
+    with ThreadPoolExecutor(1) as threads:
+        mutate(lambda: threads.submit(pause).result())

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from broker.coordinators.groups.requests import CommitRequest, FetchRequest, HeartbeatRequest
+from broker.coordinators.groups.stored import OffsetRecord
 from broker.coordinators.runtime.machine import Turn
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -16,6 +17,7 @@ from tests.support.coordinators.group_cluster import GroupCluster, code_of, inde
 from tests.support.coordinators.group_driver import GROUP, join_request, offset
 from tests.support.coordinators.group_handlers import ready_cluster
 from tests.support.in_loop import in_loop, turns
+from tests.support.pauses import pausing_everywhere
 from tests.support.waiting import attempts
 
 INDEX = index_of(GROUP)
@@ -96,3 +98,16 @@ async def test_offsets_never_follow_the_queued_marker_of_their_transaction() -> 
         assert raised.value.code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
         await of_another
         await groups.commit_in_transaction(COMMIT, 7, 1)
+
+
+@pytest.mark.parametrize(("count", "pauses"), [(100, False), (1_000, True)])
+@in_loop
+async def test_only_a_large_decision_pauses_before_its_append(count: int, pauses: bool) -> None:
+    async with await ready_cluster() as cluster:
+        await cluster.lead()
+        records = [OffsetRecord(GROUP, "orders", index, None) for index in range(count)]
+        with pausing_everywhere():
+            cluster.groups.runtime.tell(INDEX, lambda _, turn: turn.records.extend(records))
+            assert len(cluster.partitions[INDEX].records()) == (0 if pauses else count)
+            await cluster.groups.fetch(FetchRequest(GROUP, None))
+        assert len(cluster.partitions[INDEX].records()) == count
