@@ -37,13 +37,13 @@ html_use_index = False
 
 
 def _add_navigation(app: Any, page: str, source: list[str]) -> None:
-    """Turn each section of the index into a menu, with the link that begins each row."""
+    """Turn each section of the index into a menu, with the link that begins each item."""
     if page != root_doc:
         return
     for section in source[0].split("\n## ")[1:]:
         caption = section.partition("\n")[0]
-        rows = re.findall(r"^\| \[(.+?)\]\((.+?)\)", section, re.M)
-        entries = "".join(f"{title} <{path}>\n" for title, path in rows)
+        links = re.findall(r"^- \[(.+?)\]\((.+?)\)", section, re.M)
+        entries = "".join(f"{title} <{path}>\n" for title, path in links)
         source[0] += f"\n```{{toctree}}\n:hidden:\n:caption: {caption}\n\n{entries}```\n"
 
 

@@ -34,7 +34,7 @@ _numbers = itertools.count()
 
 @pytest.fixture(scope="module")
 def shared() -> Iterator[Cluster]:
-    """Secure, because the examples of docs/develop/test-faults.md run on an open cluster."""
+    """Secure, because the example of docs/develop/test-faults.md runs on an open cluster."""
     with Cluster(secure=True, settings={"offsets.topic.num.partitions": 1}) as cluster:
         yield cluster
 
