@@ -13,13 +13,11 @@ same batch then continues where it stopped.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import hashlib
 import json
 import logging
 import os
 import signal
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping
@@ -28,6 +26,7 @@ from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
 from broker.schemas.validation_records import Named, frames
+from ottla.core.child_process import ChildProcess, python_command
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.compression import Compression, decompress
 from ottla.schemas.formats import InvalidSchema, InvalidValue, Schema, Undecided, parse
@@ -45,10 +44,7 @@ ERRORS_MAX: Final = 1_000
 _FAULT_CHARACTERS_MAX: Final = 300
 _KEPT_CHARACTERS_MAX: Final = 4_000_000
 """With more text of parsed schemas, the process forgets them all before the next batch."""
-_START: Final = (
-    "import json, sys; sys.path[:] = json.loads(sys.argv[1]); "
-    f"from {__name__} import serve; serve()"
-)
+_START: Final = f"from {__name__} import serve; serve()"
 
 Faults = tuple[int, list[tuple[int, str]]]
 """The number of refused records, and the first ERRORS_MAX of them."""
@@ -83,7 +79,7 @@ class Worker:
 
     def __init__(self) -> None:
         self._thread = ThreadPoolExecutor(1, "schema-validation")
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: ChildProcess | None = None
         self._numbers: dict[_Resolved, int] = {}
         """The schemas that the process has."""
         self._unfinished: dict[bytes, int] = {}
@@ -133,11 +129,7 @@ class Worker:
     def _exchange(self, job: Job, first: int) -> _Turn:
         if self._process is None or self._process.poll() is not None:
             self._stop()
-            self._process = subprocess.Popen(
-                (sys.executable, "-I", "-c", _START, json.dumps(sys.path)),
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-            )
+            self._process = ChildProcess(python_command(_START))
         if self._characters > _KEPT_CHARACTERS_MAX:
             self._numbers, self._characters = {}, 0
         kept, new, numbers = len(self._numbers), [], []
@@ -158,22 +150,14 @@ class Worker:
             "new": new,
             "seconds": BATCH_SECONDS_MAX,
         }
-        requests, responses = self._process.stdin, self._process.stdout
-        assert requests is not None
-        assert responses is not None
-        requests.writelines((json.dumps(request).encode(), b"\n", job.records))
-        requests.flush()
-        return _Turn(*json.loads(responses.readline()))
+        self._process.send(request, job.records)
+        return _Turn(*json.loads(self._process.stdout.readline()))
 
     def _stop(self) -> int | None:
         """Return the exit code, if there was a process."""
         process, self._process = self._process, None
         self._numbers, self._characters = {}, 0
-        if process is None:
-            return None
-        with contextlib.suppress(OSError), process:  # closes the pipes
-            process.kill()
-        return process.wait()
+        return None if process is None else process.stop()
 
 
 def _digest(job: Job) -> bytes:

@@ -15,16 +15,15 @@ import asyncio
 import contextlib
 import logging
 import os
-import sys
 import time
 from bisect import bisect_left
 from collections.abc import AsyncGenerator, Callable, Container, Iterable, Sequence
 from contextlib import aclosing
 from functools import partial
-from pathlib import Path
 from typing import Protocol, TypeAlias
 
 from ottla.core.backoff import Backoff
+from ottla.core.child_process import python_command
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.slicing import for_each
@@ -63,12 +62,7 @@ logger = logging.getLogger(__name__)
 
 BACKOFF_MS = 15_000  # log.cleaner.backoff.ms
 DEDUPE_BUFFER_SIZE = 128 << 20  # log.cleaner.dedupe.buffer.size
-_START_WORKER = (
-    "import signal; signal.signal(signal.SIGHUP, signal.SIG_IGN); "  # it is for the node
-    "import runpy, sys; sys.path.insert(0, sys.argv.pop(1)); "
-    "runpy.run_module('storage.compaction.worker', run_name='__main__')"
-)
-"""Finds this package by its path, since it may be in a folder that is not on the default path."""
+_START_WORKER = "import runpy; runpy.run_module('storage.compaction.worker', run_name='__main__')"
 _RETRY_MS_MIN = 1_000  # short, since a failure may be an accident; each further one doubles it
 _RETRY_MS_MAX = 3_600_000
 _CHANGED = "the log was changed or found damaged meanwhile"
@@ -95,8 +89,7 @@ async def run_in_process(job: CompactionJob) -> AsyncGenerator[Outcome, None]:
     """Run a job in a child process, which is killed when the iterator is closed."""
     encoded = await asyncio.to_thread(job.encode)
     process = await asyncio.create_subprocess_exec(
-        sys.executable,
-        *("-I", "-c", _START_WORKER, str(Path(__file__).parents[2]), str(os.getpid())),
+        *python_command(_START_WORKER, str(os.getpid())),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,

@@ -5,11 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import json
 import logging
 import os
 import socket
-import sys
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
@@ -19,6 +17,7 @@ from broker.http.site import messages
 from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Respond, frame_of
 from broker.http.site.problems import Problem
 from ottla import __version__
+from ottla.core.child_process import python_command
 
 logger = logging.getLogger(__name__)
 
@@ -29,12 +28,7 @@ SILENT_SECONDS_MAX: Final = 15.0
 START_SECONDS_MAX: Final = 120.0
 """The same until its first frame. On a busy machine, each start would otherwise be cut short."""
 FRAMES_PER_TURN: Final = 8
-_START: Final = (
-    "import signal; signal.signal(signal.SIGHUP, signal.SIG_IGN); "  # it is for the node
-    "import json, sys; sys.path[:] = json.loads(sys.argv[1]); "
-    "from broker.web.main import main; main(sys.argv[2])"
-)
-"""The server's packages may be in a folder that is not on the default path."""
+_START: Final = "from broker.web.main import main; main(sys.argv[1])"
 _ALLOCATOR: Final = {"MALLOC_MMAP_THRESHOLD_": "4194304", "MALLOC_TRIM_THRESHOLD_": "8388608"}
 """Without them, glibc returns the buffers of each fetch to the kernel. The page faults of the next
 fetch then take a third of a search's time."""
@@ -123,7 +117,7 @@ class WebProcess:
         ours, theirs = socket.socketpair()
         with ours, theirs:
             process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-I", "-c", _START, json.dumps(sys.path), __version__),
+                *python_command(_START, __version__),
                 env={**_ALLOCATOR, **os.environ},
                 stdin=theirs.fileno(),
                 stdout=asyncio.subprocess.DEVNULL,

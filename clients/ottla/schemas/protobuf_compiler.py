@@ -11,8 +11,6 @@ from __future__ import annotations
 
 import atexit
 import importlib
-import json
-import os
 import re
 import signal
 import subprocess
@@ -26,6 +24,8 @@ from typing import Final
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 from google.protobuf.message import DecodeError
 
+from ottla.core.child_process import ChildProcess
+from ottla.core.operating_system import after_fork_in_child
 from ottla.schemas.formats import InvalidSchema, Undecided
 
 FILE_NAME: Final = "ottla-schema.proto"
@@ -79,34 +79,28 @@ class _Worker:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: ChildProcess | None = None
 
     def run(self, folder: Path) -> list[str]:
         """Return protoc's errors. There are none if it succeeded. Undecided."""
-        request = json.dumps([str(folder), *_ARGUMENTS]).encode() + b"\n"
         with self._lock:
             # An earlier process may have ended because it was idle.
-            errors = self._ask(request) if self._process else None
+            errors = self._ask(self._process, folder) if self._process else None
             if errors is None:
                 self._process = self._start()
-                errors = self._ask(request)
+                errors = self._ask(self._process, folder)
         if errors is None:
             raise Undecided("the Protobuf compiler did not start")
         return errors
 
-    def _ask(self, request: bytes) -> list[str] | None:
+    def _ask(self, process: ChildProcess, folder: Path) -> list[str] | None:
         """None: the process did not begin. It is stopped unless its response is complete."""
-        assert self._process
-        assert self._process.stdin
-        assert self._process.stdout
-        process = self._process
         errors: list[str] = []
         started = complete = False
         try:
             with suppress(OSError):
-                self._process.stdin.write(request)
-                self._process.stdin.flush()
-            for data in self._process.stdout:
+                process.send([str(folder), *_ARGUMENTS])
+            for data in process.stdout:
                 line = data.decode(errors="replace").strip()
                 if not started:
                     started = line == "started"
@@ -130,27 +124,20 @@ class _Worker:
     def stop(self) -> None:
         process, self._process = self._process, None
         if process:
-            with suppress(OSError), process:
-                process.kill()
-            process.wait()
+            process.stop()
 
     def forget(self) -> None:
         """After a fork, the process belongs to the parent."""
         self._lock = threading.Lock()
         self._process = None
 
-    def _start(self) -> subprocess.Popen[bytes]:
+    def _start(self) -> ChildProcess:
         libraries = Path(importlib.import_module("grpc_tools").__path__[0]).parent
         program = Path(__file__).with_name("protobuf_worker.py")
-        return subprocess.Popen(
-            [sys.executable, "-I", "-S", program, libraries, str(COMPILE_SECONDS_MAX)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-        )
+        arguments = map(str, (program, libraries, COMPILE_SECONDS_MAX))
+        return ChildProcess([sys.executable, "-I", "-S", *arguments], stderr=subprocess.STDOUT)
 
 
 _worker: Final = _Worker()
 atexit.register(_worker.stop)
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_worker.forget)
+after_fork_in_child(_worker.forget)

@@ -2,13 +2,13 @@
 
 import base64
 import json
-import subprocess
 import sys
 from functools import partial
 
 import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
+from ottla.core.child_process import ChildProcess
 from ottla.schemas import json_schema_compatibility, protobuf_compiler
 from ottla.schemas.formats import parse
 from tests.support.http.registry_broker import ID, NOTE, Broker, record, uses
@@ -97,7 +97,7 @@ def test_a_compilation_that_runs_out_of_time_is_no_verdict_and_is_forgotten(brok
     protobuf_compiler._worker.stop()
     # Like the real worker when its watchdog ends it.
     program = [sys.executable, "-c", "input(); print('started'); raise SystemExit(1)"]
-    start = partial(subprocess.Popen, program, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    start = partial(ChildProcess, program)
     with monkeypatch.context() as patch:
         patch.setattr(protobuf_compiler._worker, "_start", start)
         assert broker.register("a", text, **PROTOBUF) == 503
