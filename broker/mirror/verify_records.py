@@ -12,12 +12,12 @@ from broker.mirror.batches import fill_gap
 from broker.mirror.comparison import compare
 from broker.mirror.partition_copy import read_local
 from ottla.client.errors import check_code
+from ottla.client.fetcher import fetch_request
 from ottla.client.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.client.model import OffsetSpec
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.mirror import RecordComparison, RecordRange
 from ottla.protocol.api import ApiKey
-from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import FetchResponse
 from ottla.protocol.parts import RecordsSource
 
@@ -104,9 +104,9 @@ def _compared(
 
 
 def _fetch(cluster: Cluster, key: TopicPartition, offset: int, bytes_max: int) -> bytes:
-    asked = FetchPartition(partition=key[1], fetch_offset=offset, partition_max_bytes=bytes_max)
-    topic = FetchTopic(topic=key[0], partitions=[asked])
-    request = FetchRequest(max_wait_ms=1_000, min_bytes=1, max_bytes=bytes_max, topics=[topic])
+    request = fetch_request(
+        {key: offset}, partition_bytes=bytes_max, max_bytes=bytes_max, max_wait_ms=1_000
+    )
     found: dict[TopicPartition, bytes] = {}
 
     def ask(leader_id: int, _: ByTopic) -> None:

@@ -47,6 +47,37 @@ Unpack = Callable[[memoryview, int, BatchHeader, int], Iterator["Record | Consum
 """Returns the records of the batch at a position. It may leave out those below the given offset."""
 
 
+def fetch_request(
+    offsets: Mapping[TopicPartition, int],
+    *,
+    partition_bytes: int,
+    max_bytes: int = 2**31 - 1,
+    max_wait_ms: int,
+    min_bytes: int = 1,
+    isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
+    leader_epochs: Mapping[TopicPartition, int] | None = None,
+) -> FetchRequest:
+    """A Fetch without a session. With `leader_epochs`, a leader of another epoch rejects it."""
+    topics = defaultdict(list)
+    for (topic, index), offset in offsets.items():
+        leader_epoch = leader_epochs[topic, index] if leader_epochs else -1
+        wanted = FetchPartition(index, leader_epoch, offset, partition_max_bytes=partition_bytes)
+        topics[topic].append(wanted)
+    return FetchRequest(
+        max_wait_ms=max_wait_ms,
+        min_bytes=min_bytes,
+        max_bytes=max_bytes,
+        isolation_level=isolation,
+        topics=[FetchTopic(topic, partitions=wanted) for topic, wanted in topics.items()],
+    )
+
+
+def fetched_partitions(response: FetchResponse) -> Iterator[tuple[TopicPartition, PartitionData]]:
+    for topic in response.responses:
+        for data in topic.partitions:
+            yield (topic.topic, data.partition_index), data
+
+
 class AbortedTransactions:
     """The aborted transactions that one response lists for one partition.
 
@@ -295,28 +326,18 @@ class Fetcher:
             self._send(leader_id, partitions, max_wait_ms)
 
     def _send(self, leader_id: int, partitions: list[_Partition], max_wait_ms: int) -> None:
-        topics: dict[str, FetchTopic] = {}
-        offsets: dict[TopicPartition, int] = {}
+        offsets, leader_epochs = {}, {}
         for partition in partitions:
-            topic, index = partition.key
-            known = self._cluster.leader(topic, index)
-            if partition.position is None or known is None:
-                continue
-            offsets[partition.key] = partition.position
-            topics.setdefault(topic, FetchTopic(topic=topic)).partitions.append(
-                FetchPartition(
-                    partition=index,
-                    current_leader_epoch=known.leader_epoch,
-                    fetch_offset=partition.position,
-                    partition_max_bytes=self._partition_bytes,
-                )
-            )
-        request = FetchRequest(
-            max_wait_ms=max_wait_ms,
-            min_bytes=1,
+            key = partition.key
+            if partition.position is not None and (known := self._cluster.leader(*key)):
+                offsets[key], leader_epochs[key] = partition.position, known.leader_epoch
+        request = fetch_request(
+            offsets,
+            partition_bytes=self._partition_bytes,
             max_bytes=self._fetch_bytes,
-            isolation_level=self._isolation,
-            topics=list(topics.values()),
+            max_wait_ms=max_wait_ms,
+            isolation=self._isolation,
+            leader_epochs=leader_epochs,
         )
         try:
             connection = self._cluster.connection(leader_id)
@@ -359,29 +380,27 @@ class Fetcher:
                 raise error
             self._failed(self._asked(flight), error)
             return
-        for topic in response.responses:
-            for data in topic.partitions:
-                key = (topic.topic, data.partition_index)
-                partition = self._partitions.get(key)
-                # A new assignment or a reset may have changed the position since the request.
-                if partition is None or partition.position != flight.offsets.get(key):
-                    continue
-                if data.error_code:
-                    try:
-                        self._take_error(partition, data)
-                    except DeadlineError as late:
-                        self._error, partition.failing_since_ms = late, None
-                    continue
-                partition.failing_since_ms = None
-                self._backoff.reset()
-                if isinstance(data.records, RecordsSource) or not data.records:
-                    continue
-                # Without read_committed the response lists no aborted transactions, and every
-                # record is read.
-                aborted = AbortedTransactions(
-                    (one.producer_id, one.first_offset) for one in data.aborted_transactions or ()
-                )
-                partition.records = self._decode(partition, memoryview(data.records), aborted)
+        for key, data in fetched_partitions(response):
+            partition = self._partitions.get(key)
+            # A new assignment or a reset may have changed the position since the request.
+            if partition is None or partition.position != flight.offsets.get(key):
+                continue
+            if data.error_code:
+                try:
+                    self._take_error(partition, data)
+                except DeadlineError as late:
+                    self._error, partition.failing_since_ms = late, None
+                continue
+            partition.failing_since_ms = None
+            self._backoff.reset()
+            if isinstance(data.records, RecordsSource) or not data.records:
+                continue
+            # Without read_committed the response lists no aborted transactions, and every
+            # record is read.
+            aborted = AbortedTransactions(
+                (one.producer_id, one.first_offset) for one in data.aborted_transactions or ()
+            )
+            partition.records = self._decode(partition, memoryview(data.records), aborted)
 
     def _take_error(self, partition: _Partition, data: PartitionData) -> None:
         error = protocol_error(data.error_code, partition.subject)

@@ -15,12 +15,12 @@ from typing import Final
 
 from ottla.client.cluster import Cluster
 from ottla.client.errors import ConnectionLostError
+from ottla.client.fetcher import fetch_request, fetched_partitions
 from ottla.client.leaders import TopicPartition, indexes_by_topic
 from ottla.client.model import OffsetSpec
 from ottla.core.errors import DecodeError, OttlaError
 from ottla.core.lag import EXACT_OFFSETS, SkippedOffsets
 from ottla.protocol.api import ApiKey
-from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from ottla.protocol.messages.list_offsets_request import (
     ListOffsetsPartition,
@@ -192,30 +192,14 @@ def read_backlogs(
 def _fetch(
     cluster: Cluster, leader_id: int, backlogs: Mapping[TopicPartition, Backlog], limit: int
 ) -> int:
-    topics = [
-        FetchTopic(
-            topic=name,
-            partitions=[
-                FetchPartition(
-                    partition=index,
-                    fetch_offset=backlogs[name, index].next_offset,
-                    partition_max_bytes=limit,
-                )
-                for index in indexes
-            ],
-        )
-        for name, indexes in indexes_by_topic(backlogs).items()
-    ]
-    request = FetchRequest(max_wait_ms=500, min_bytes=1, max_bytes=_FETCH_BYTES, topics=topics)
+    offsets = {key: backlog.next_offset for key, backlog in backlogs.items()}
+    request = fetch_request(offsets, partition_bytes=limit, max_bytes=_FETCH_BYTES, max_wait_ms=500)
     with contextlib.suppress(ConnectionLostError):
         response = cluster.connection(leader_id).request(
             ApiKey.FETCH, request, FetchResponse, LEADER_MS_MAX
         )
         return sum(
-            backlogs[key].add(data)
-            for topic in response.responses
-            for data in topic.partitions
-            if (key := (topic.topic, data.partition_index)) in backlogs
+            backlogs[key].add(data) for key, data in fetched_partitions(response) if key in backlogs
         )
     for backlog in backlogs.values():
         backlog.has_failed = True

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 
 from ottla.client.cluster import Cluster
 from ottla.client.errors import check_code, protocol_error
+from ottla.client.fetcher import fetch_request
 from ottla.client.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.client.model import OffsetSpec
 from ottla.client.offsets import list_offsets
@@ -17,7 +18,6 @@ from ottla.protocol.messages.delete_records_request import (
     DeleteRecordsTopic,
 )
 from ottla.protocol.messages.delete_records_response import DeleteRecordsResponse
-from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import FetchResponse
 
 _REASONS = {  # the response has no field for a message
@@ -44,13 +44,8 @@ def deletable_ends(
     def ask(leader_id: int, topics: ByTopic) -> None:
         for name, found in topics.items():
             first = list_offsets(cluster, {(name, p.index): OffsetSpec.EARLIEST for p in found})
-            wanted = [
-                FetchPartition(partition=index, fetch_offset=one.offset or 0, partition_max_bytes=1)
-                for (_, index), one in first.items()
-            ]
-            request = FetchRequest(
-                max_wait_ms=0, min_bytes=0, topics=[FetchTopic(topic=name, partitions=wanted)]
-            )
+            offsets = {key: one.offset or 0 for key, one in first.items()}
+            request = fetch_request(offsets, partition_bytes=1, max_wait_ms=0, min_bytes=0)
             response = cluster.connection(leader_id).request(ApiKey.FETCH, request, FetchResponse)
             check_code(response.error_code, f"topic '{name}'")
             for partition in response.responses[0].partitions:

@@ -13,14 +13,18 @@ from typing import Final, TypeAlias
 
 from ottla.client.cluster import Cluster
 from ottla.client.errors import check_code
-from ottla.client.fetcher import AbortedTransactions, ConsumerRecord, first_key
+from ottla.client.fetcher import (
+    AbortedTransactions,
+    ConsumerRecord,
+    fetch_request,
+    first_key,
+)
 from ottla.client.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.client.offsets import list_offsets
 from ottla.core.errors import DecodeError, ErrorCode
 from ottla.core.positions import Position, check_offset
 from ottla.protocol.api import ApiKey
-from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from ottla.protocol.parts import RecordsSource
 from ottla.record.batch import (
@@ -211,18 +215,13 @@ class TopicLog:
         found: dict[TopicPartition, PartitionData] = {}
 
         def ask(leader_id: int, topics: ByTopic) -> None:
-            wanted = FetchPartition(
-                partition=index,
-                current_leader_epoch=topics[self.topic][0].leader_epoch,
-                fetch_offset=offset,
-                partition_max_bytes=bytes_max,
-            )
-            request = FetchRequest(
-                max_wait_ms=_WAIT_MS,
-                min_bytes=1,
+            request = fetch_request(
+                {(self.topic, index): offset},
+                partition_bytes=bytes_max,
                 max_bytes=bytes_max,
-                isolation_level=self.isolation,
-                topics=[FetchTopic(topic=self.topic, partitions=[wanted])],
+                max_wait_ms=_WAIT_MS,
+                isolation=self.isolation,
+                leader_epochs={(self.topic, index): topics[self.topic][0].leader_epoch},
             )
             connection = self._cluster.connection(leader_id)
             response = connection.request(ApiKey.FETCH, request, FetchResponse)
