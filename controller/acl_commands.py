@@ -7,7 +7,7 @@ from typing import Final
 from controller.codec import acl_filter_from_message, acl_from_message, acl_message
 from controller.decision import Decision
 from controller.generated import metadata_pb2 as pb
-from controller.rules import access_fault, level_fault
+from controller.rules import check_access_level, level_fault
 from controller.state import AclAdded, AclRemoved, ClusterState, Record
 from ottla.core.acls import (
     CLUSTER_NAME,
@@ -35,7 +35,7 @@ def create_acls(state: ClusterState, command: pb.CreateAcls) -> Decision:
     Codes of an entry: INVALID_REQUEST, POLICY_VIOLATION, UNSUPPORTED_VERSION. Of the command:
     UNSUPPORTED_VERSION.
     """
-    _check_level(state)
+    check_access_level(state)
     result = pb.Result()
     added: dict[Acl, None] = {}
     for message in command.acls:
@@ -65,7 +65,7 @@ def delete_acls(state: ClusterState, command: pb.DeleteAcls) -> Decision:
     Codes of a filter: INVALID_REQUEST. Of the command: UNSUPPORTED_VERSION, or INVALID_REQUEST if
     the filters select more than REMOVED_MAX entries. The command then removes nothing.
     """
-    _check_level(state)
+    check_access_level(state)
     result = pb.Result()
     count = 0
     removed: dict[Acl, None] = {}
@@ -101,11 +101,6 @@ def _selected(state: ClusterState, wanted: AclFilter) -> list[Acl]:
         return [only] if only in state.acls else []
     hidden = None if wanted.resource is ResourceType.SUBJECT else ResourceType.SUBJECT
     return [acl for acl in state.acls if acl.resource is not hidden and wanted.matches(acl)]
-
-
-def _check_level(state: ClusterState) -> None:
-    if (fault := access_fault(state)) is not None:
-        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
 
 
 def _checked(message: pb.Acl) -> Acl:

@@ -37,6 +37,7 @@ from typing import Final
 from controller.state import BROKER, GROUP, INTERNAL_TOPICS, SHARE_STATE_TOPIC, TOPIC, ClusterState
 from ottla.core.broker_configs import DEFAULT_ONLY_BROKER_CONFIGS, DEMOTED, DRAINED, HEALING_CONFIGS
 from ottla.core.config_spec import split_list
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.group_configs import GROUP_CONFIGS, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS
 from ottla.core.topic_configs import BACKUP_ENABLE, DELETION_PROTECTION, SCHEMA_CONFIGS, is_tiered
 
@@ -102,9 +103,10 @@ def level_fault(state: ClusterState, level: int, subject: str) -> str | None:
     )
 
 
-def access_fault(state: ClusterState) -> str | None:
-    """Why the cluster cannot store users, access control entries and tokens; None if it can."""
-    return level_fault(state, 26, "users, access control entries and tokens need")
+def check_access_level(state: ClusterState) -> None:
+    """UNSUPPORTED_VERSION: the cluster cannot store users, access control entries and tokens."""
+    if fault := level_fault(state, 26, "users, access control entries and tokens need"):
+        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
 
 
 def newer_settings_fault(state: ClusterState, kind: str, values: Mapping[str, str]) -> str | None:

@@ -12,7 +12,7 @@ from typing import Final
 from controller.codec import token_message
 from controller.decision import Decision
 from controller.generated import metadata_pb2 as pb
-from controller.rules import access_fault, level_fault
+from controller.rules import check_access_level, level_fault
 from controller.state import ClusterState, DelegationToken, DelegationTokenRemoved, Record
 from ottla.core.errors import ErrorCode, ProtocolError
 
@@ -26,7 +26,7 @@ def create_delegation_token(state: ClusterState, command: pb.CreateDelegationTok
 
     UNSUPPORTED_VERSION, INVALID_REQUEST, DELEGATION_TOKEN_AUTHORIZATION_FAILED, POLICY_VIOLATION.
     """
-    _check_level(state)
+    check_access_level(state)
     if not (command.token_id and command.owner and command.requester):
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, "a delegation token needs an id, an owner and a requester"
@@ -71,7 +71,7 @@ def renew_delegation_token(state: ClusterState, command: pb.RenewDelegationToken
     UNSUPPORTED_VERSION, DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_OWNER_MISMATCH,
     DELEGATION_TOKEN_EXPIRED.
     """
-    _check_level(state)
+    check_access_level(state)
     token = _changeable(state, command)
     _check_valid(token, command.times)
     period_ms = _at_most(command.times.renewal_ms_max, command.period_ms)
@@ -84,7 +84,7 @@ def expire_delegation_token(state: ClusterState, command: pb.ExpireDelegationTok
     The broker knew the token, so a missing token was removed a moment ago, perhaps by an earlier
     attempt of the same request. To remove it again is a success.
     """
-    _check_level(state)
+    check_access_level(state)
     now_ms = command.times.timestamp_ms
     if command.period_ms < 0:
         removed = pb.DelegationTokenRecord(token_id=command.token_id, expiry_timestamp_ms=now_ms)
@@ -108,11 +108,6 @@ def _expired(state: ClusterState, timestamp_ms: int) -> list[Record]:
         for token in state.delegation_tokens.values()
         if token.expired(timestamp_ms)
     ]
-
-
-def _check_level(state: ClusterState) -> None:
-    if (fault := access_fault(state)) is not None:
-        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
 
 
 def _changeable(

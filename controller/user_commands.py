@@ -13,7 +13,7 @@ from controller.bounds import check_count
 from controller.codec import scram_credential_from_message
 from controller.decision import Decision
 from controller.generated import metadata_pb2 as pb
-from controller.rules import access_fault
+from controller.rules import check_access_level
 from controller.state import (
     ClusterState,
     Record,
@@ -43,8 +43,7 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
     DUPLICATE_RESOURCE if the command changes a credential twice. Of the command:
     UNSUPPORTED_VERSION.
     """
-    if (fault := access_fault(state)) is not None:
-        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
+    check_access_level(state)
     by_user: dict[str, list[_Item]] = {}
     items: list[_Item] = [*command.upsertions, *command.deletions]
     for wanted in items:

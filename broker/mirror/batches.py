@@ -9,7 +9,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Container
 from dataclasses import dataclass, field
 from itertools import islice
 from struct import Struct
@@ -28,7 +28,7 @@ from ottla.record.batch import (
     BatchHeader,
     crc_matches,
     patch_offset_and_epoch,
-    read_header,
+    whole_batches,
 )
 from ottla.record.build import empty_batch
 from ottla.record.compression import Buffer
@@ -75,17 +75,6 @@ def renumber(producer_id: int) -> int:
     if 0 <= producer_id < DERIVED_ID_MIN:
         return (producer_id + MIRRORED_ID_MIN) % DERIVED_ID_MIN
     return producer_id
-
-
-def whole_batches(data: Buffer, position: int = 0) -> Iterator[tuple[int, BatchHeader]]:
-    """Yield (position, header). A response may end inside a batch (KIP-74). Raises DecodeError."""
-    size = len(data)
-    while size - position >= HEADER_SIZE:
-        header = read_header(data, position)
-        if header.size > size - position:
-            return
-        yield position, header
-        position += header.size
 
 
 def first_offset(data: Buffer) -> int | None:

@@ -9,9 +9,15 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass
 
-from broker.mirror.batches import whole_batches
 from ottla.core.errors import DecodeError
-from ottla.record.batch import HEADER_SIZE, BatchHeader, Record, crc_matches, iter_records
+from ottla.record.batch import (
+    HEADER_SIZE,
+    BatchHeader,
+    Record,
+    crc_matches,
+    iter_records,
+    whole_batches,
+)
 from ottla.record.compression import Buffer
 from storage.producers import MIRRORED_ID_MIN
 

@@ -31,7 +31,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from ottla.core.errors import ErrorCode
+from ottla.core.errors import ErrorCode, code_name
 
 LINE_BYTES_MAX: Final = 65_536
 """A longer line is written without `change`."""
@@ -108,7 +108,7 @@ class Entry:
     def _error_name(self) -> str:
         if self.resource_type == "SUBJECT" and self.error in DENIED:  # Kafka has no code for it
             return "SUBJECT_AUTHORIZATION_FAILED"
-        return _code_name(self.error)
+        return code_name(self.error)
 
 
 def is_change(error: int) -> bool:
@@ -132,10 +132,3 @@ def _result(error: int) -> str:
 def _line(event: dict[str, Any]) -> bytes:
     known = {key: value for key, value in event.items() if value is not None}
     return json.dumps(known, allow_nan=False).encode("ascii") + b"\n"
-
-
-def _code_name(code: int) -> str:
-    try:
-        return ErrorCode(code).name
-    except ValueError:
-        return str(code)

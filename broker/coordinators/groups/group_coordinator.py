@@ -38,6 +38,7 @@ from broker.coordinators.groups.stored import Record, fit_a_record
 from broker.coordinators.runtime.internal_topic import TOPIC, InternalTopic, TopicCreator
 from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
+from broker.coordinators.runtime.responses import refusal
 from broker.coordinators.runtime.router import Router
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
@@ -167,11 +168,11 @@ class GroupCoordinator:
         """Raises INVALID_GROUP_ID, INVALID_SESSION_TIMEOUT, INVALID_REQUEST and the errors of
         `decide_join`, in this order."""
         if not request.group_id:
-            return _refused(ErrorCode.INVALID_GROUP_ID, "the group id is empty")
+            return refusal(ErrorCode.INVALID_GROUP_ID, "the group id is empty")
         settings = self._settings
         timeout_ms = request.session_timeout_ms
         if not settings.min_session_timeout_ms <= timeout_ms <= settings.max_session_timeout_ms:
-            return _refused(
+            return refusal(
                 ErrorCode.INVALID_SESSION_TIMEOUT,
                 f"session.timeout.ms must be between {settings.min_session_timeout_ms} and "
                 f"{settings.max_session_timeout_ms}, not {timeout_ms}",
@@ -179,7 +180,7 @@ class GroupCoordinator:
         texts = [request.member_id, request.fresh_member_id, request.instance_id or ""]
         texts += [request.client_id, request.protocol_type, *dict(request.protocols)]
         if not fit_a_record(texts):
-            return _refused(ErrorCode.INVALID_REQUEST, "a name is longer than 32767 bytes")
+            return refusal(ErrorCode.INVALID_REQUEST, "a name is longer than 32767 bytes")
         return self._submit(
             request.group_id, lambda m, ticket, turn: m.join(request, ticket, turn), may_create=True
         )
@@ -197,7 +198,7 @@ class GroupCoordinator:
         try:
             request.check()
         except ProtocolError as error:
-            return _refused(error.code, error.message or "")
+            return refusal(error.code, error.message or "")
         joins = getattr(request, "member_epoch", None) == 0
         return self._submit(
             request.group_id, lambda m, ticket, turn: m.ask(request, ticket, turn), may_create=joins
@@ -271,7 +272,7 @@ class GroupCoordinator:
         index = self._index_of(request.group_id)
         if index is not None and self.runtime.is_ending(index, producer_id):
             # The caller found the transaction open, but these offsets would follow its marker.
-            return _refused(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "a transaction is ending")
+            return refusal(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "a transaction is ending")
         return self._submit(
             request.group_id,
             lambda m, ticket, turn: m.commit_in_transaction(
@@ -341,7 +342,7 @@ class GroupCoordinator:
         try:
             _check_group_id(group_id, may_be_empty=may_be_empty)
         except ProtocolError as error:
-            return _refused(error.code, error.message or "")
+            return refusal(error.code, error.message or "")
         if may_create and budget.is_short:
             decide = _only_if_known(group_id, decide)
         return self._router.submit(group_id, proven(decide))
@@ -464,12 +465,6 @@ def _check_group_id(group_id: str, *, may_be_empty: bool = False) -> None:
 
 def _is_moved(error: BaseException) -> bool:
     return isinstance(error, ProtocolError) and error.code is ErrorCode.NOT_COORDINATOR
-
-
-def _refused(code: ErrorCode, message: str) -> asyncio.Future[Any]:
-    future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-    future.set_exception(ProtocolError(code, message))
-    return future
 
 
 def _only_if_known(group_id: str, decide: Decide) -> Decide:

@@ -80,6 +80,13 @@ def _settle(response: asyncio.Future[ResponseT], convert: Callable[[], ResponseT
         settle()
 
 
+def refusal(code: ErrorCode, message: str) -> asyncio.Future[Any]:
+    """A future that has already failed."""
+    future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+    future.set_exception(ProtocolError(code, message))
+    return future
+
+
 def outcomes_of(
     keys: Sequence[KeyT], submit: Callable[[KeyT], asyncio.Future[ResultT]]
 ) -> AsyncIterator[tuple[KeyT, ResultT | ProtocolError]]:

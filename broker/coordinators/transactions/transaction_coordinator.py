@@ -10,6 +10,7 @@ from typing import Any, Final, Protocol
 from broker.coordinators.runtime.internal_topic import InternalTopic, TopicCreator
 from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
+from broker.coordinators.runtime.responses import refusal
 from broker.coordinators.runtime.router import Router
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
@@ -279,7 +280,7 @@ class TransactionCoordinator:
 
     def _submit(self, transactional_id: str, decide: _Decide) -> asyncio.Future[Any]:
         if not transactional_id or len(transactional_id.encode()) > TEXT_BYTES_MAX:
-            return _refused(
+            return refusal(
                 ErrorCode.INVALID_REQUEST, "a transactional id has 1 to 32767 bytes of UTF-8"
             )
         return self._router.submit(transactional_id, decide)
@@ -360,12 +361,6 @@ class TransactionCoordinator:
             self._backlog.remove(key)
             if (machine := self.runtime.machine_at(index)) is not None:
                 machine.unclaim(transactional_id)
-
-
-def _refused(code: ErrorCode, message: str) -> asyncio.Future[Any]:
-    future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-    future.set_exception(ProtocolError(code, message))
-    return future
 
 
 class ProducerIds:

@@ -14,7 +14,7 @@ from broker.api.telemetry.receiver import TelemetryReceiver
 from broker.api.telemetry.series import ClientSeries
 from broker.http.metrics.families import Family, LongFamily, label_text, with_durations, with_series
 from ottla.core.clock import Clock
-from ottla.core.errors import ErrorCode
+from ottla.core.errors import code_name
 from ottla.protocol.api import ApiKey
 
 _HELP: Final = "Sent by clients (KIP-714)."
@@ -43,7 +43,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
             labels=["api", "error"],
         ),
         [
-            ([shown(api), _error(code)], count)
+            ([shown(api), code_name(code)], count)
             for (api, code), count in dispatcher.errors.counts.items()
         ],
     )
@@ -105,13 +105,6 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
 def shown(api: ApiKey) -> str:
     """The name of an API as Kafka writes it, such as OffsetCommit."""
     return "".join(word.capitalize() for word in api.name.split("_"))
-
-
-def _error(code: int) -> str:
-    try:
-        return ErrorCode(code).name
-    except ValueError:
-        return str(code)
 
 
 # The audit log: how many entries were written, and how many were lost.

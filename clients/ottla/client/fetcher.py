@@ -26,14 +26,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from ottla.protocol.parts import RecordsSource
-from ottla.record.batch import (
-    HEADER_SIZE,
-    BatchHeader,
-    Record,
-    crc_matches,
-    iter_records,
-    read_header,
-)
+from ottla.record.batch import BatchHeader, Record, crc_matches, iter_records, whole_batches
 from ottla.record.control import ControlRecordType, control_record_type
 
 FETCH_BYTES = 8 * 1024 * 1024
@@ -445,13 +438,8 @@ class Fetcher:
         self, partition: _Partition, data: memoryview, aborted: AbortedTransactions
     ) -> Iterator[ConsumerRecord]:
         topic, index = partition.key
-        at = 0
-        # The last batch may be incomplete: brokers fill a response without parsing batches
-        # (KIP-74).
-        while len(data) - at >= HEADER_SIZE:
-            header = read_header(data, at)
-            if header.size > len(data) - at:
-                break
+        header = None
+        for at, header in whole_batches(data):
             if not crc_matches(data, at, header):
                 if partition.damaged_at != partition.position:
                     partition.damaged_at = partition.position
@@ -478,8 +466,7 @@ class Fetcher:
             # Continue behind the batch: compaction may have removed its last records, and markers
             # and aborted records are skipped.
             partition.position = max(partition.position or 0, header.next_offset)
-            at += header.size
-        if at == 0:
+        if header is None:
             raise DecodeError(f"a response for {partition.subject} has no complete batch")
 
 

@@ -29,7 +29,7 @@ from ottla.protocol.messages.list_offsets_request import (
 )
 from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
 from ottla.protocol.parts import RecordsSource
-from ottla.record.batch import HEADER_SIZE, BatchHeader, iter_records, read_header
+from ottla.record.batch import BatchHeader, iter_records, whole_batches
 from ottla.record.control import ControlRecordType, control_record_type
 
 LEADER_MS_MAX: Final = 5_000
@@ -146,17 +146,17 @@ class Backlog:
             return 0
         if data.last_stable_offset >= 0:
             self.last_stable_offset = data.last_stable_offset
-        rest = whole = memoryview(data.records or b"")
+        records = memoryview(data.records or b"")
         try:
-            while len(rest) >= HEADER_SIZE and (header := read_header(rest)).size <= len(rest):
-                batch, rest = rest[: header.size], rest[header.size :]
+            for at, header in whole_batches(records):
+                batch = records[at : at + header.size]
                 self.skipped.note(header, is_abort=_is_abort(header, batch))
                 if not header.is_control:
                     self.batches.append((header, batch))
                 self.next_offset = header.next_offset
         except DecodeError:
             self.has_failed = True
-        return len(whole)
+        return len(records)
 
 
 def _is_abort(header: BatchHeader, batch: memoryview) -> bool:

@@ -17,7 +17,12 @@ from ottla.client.fetcher import ConsumerRecord
 from ottla.client.leaders import TopicPartition, partition_subject
 from ottla.core.errors import DecodeError
 from ottla.protocol.messages.share_fetch_response import AcquiredRecords
-from ottla.record.batch import HEADER_SIZE, Record, crc_matches, iter_records, read_header
+from ottla.record.batch import (
+    Record,
+    crc_matches,
+    iter_records,
+    whole_batches,
+)
 
 
 @dataclass(slots=True)
@@ -89,11 +94,7 @@ def merged(acknowledgements: Iterable[Acknowledgement]) -> list[Acknowledgement]
 
 
 def _records_in(partition: TopicPartition, data: memoryview) -> Iterator[Record]:
-    at = 0
-    while len(data) - at >= HEADER_SIZE:
-        header = read_header(data, at)
-        if header.size > len(data) - at:
-            return  # brokers acquire nothing in a batch that they cut off
+    for at, header in whole_batches(data):  # brokers acquire nothing in a batch that they cut off
         if not crc_matches(data, at, header):
             raise DecodeError(
                 f"the records at offset {header.base_offset} of {partition_subject(*partition)} "
@@ -101,4 +102,3 @@ def _records_in(partition: TopicPartition, data: memoryview) -> Iterator[Record]
             )
         if not header.is_control:
             yield from iter_records(data, at, header)
-        at += header.size

@@ -208,6 +208,14 @@ RETRIABLE = frozenset(
 """Codes after which a client retries by itself (Java's RetriableException)."""
 
 
+def code_name(code: int) -> str:
+    """The name of an error code, or its number if it is unknown."""
+    try:
+        return ErrorCode(code).name
+    except ValueError:
+        return str(code)
+
+
 class ProtocolError(OttlaError):
     """An expected failure, which the client receives as an error code.
 

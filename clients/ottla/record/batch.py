@@ -205,6 +205,17 @@ def iter_headers(buffer: Buffer, position: int = 0) -> Iterator[tuple[int, Batch
         position += header.size
 
 
+def whole_batches(data: Buffer, position: int = 0) -> Iterator[tuple[int, BatchHeader]]:
+    """Yield (position, header). A response may end inside a batch (KIP-74). Raises DecodeError."""
+    size = len(data)
+    while size - position >= HEADER_SIZE:
+        header = read_header(data, position)
+        if header.size > size - position:
+            return
+        yield position, header
+        position += header.size
+
+
 def crc_matches(buffer: Buffer, position: int, header: BatchHeader) -> bool:
     """Whether the batch is complete and has the correct CRC-32C."""
     end = position + header.size
