@@ -1,49 +1,38 @@
-"""`ottla consume TOPIC`: prints records, one per line.
-
-Without a group, the command first reads the stored records that the options select, and then
-follows the topic, unless an option ends it before.
-"""
+"""`ottla consume TOPIC`: checks the options, and chooses how to read the topic."""
 
 from __future__ import annotations
 
-import contextlib
 import re
-import signal
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
-from types import FrameType
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from typer.core import TyperCommand
 
 from ottla.cli import common, units
 from ottla.cli.common import BootstrapOption
+from ottla.cli.consume_groups import consume_in_group, consume_shared
+from ottla.cli.consume_partitions import consume_stored, follow_from, follow_offsets
+from ottla.cli.consume_session import Session, until_interrupted
 from ottla.cli.exclusive import exclude
-from ottla.cli.output import flush, note
+from ottla.cli.output import note
 from ottla.cli.record_output import RecordPrinter
 from ottla.cli.registry import RegistryOption
 from ottla.client.target import Target, find_target
-from ottla.core.errors import ConfigError
 from ottla.core.positions import Position, parse_position
 from ottla.core.text_files import read_text_file
 from ottla.record.json_format import record_json as record_json
 
 if TYPE_CHECKING:
     from ottla.client.cluster import Cluster
-    from ottla.client.consumer import Consumer, Start
     from ottla.client.model import Isolation
     from ottla.tools.search import Decoder, Filter
 
 _RANGE = "Where to start and end"
 _FILTER = "Filter and decoding"
-_POLL_SECONDS = 0.5
-_RECORDS_MAX = 500
-_Record = TypeVar("_Record")
 
 
 class IsolationChoice(StrEnum):
@@ -55,25 +44,6 @@ _ISOLATION: dict[IsolationChoice, Isolation] = {
     IsolationChoice.READ_UNCOMMITTED: "read_uncommitted",
     IsolationChoice.READ_COMMITTED: "read_committed",
 }
-
-
-@dataclass(frozen=True, slots=True)
-class _Run:
-    """What all ways to read a topic share."""
-
-    target: Target
-    cluster: Cluster
-    topic: str
-    isolation: Isolation
-    max_messages: int | None
-    timeout: float | None
-    wanted: Filter | None
-    show: RecordPrinter
-    interrupted: list[int]
-
-    @property
-    def left(self) -> int | None:
-        return None if self.max_messages is None else self.max_messages - self.show.count
 
 
 class Command(TyperCommand):
@@ -293,9 +263,8 @@ def consume(
     conditions += [("--where", one) for one in where]
     conditions += [("--filter", one.strip()) for one in filters]
     has_filter = any(text for _, text in conditions)
-    places = {"--from": start, "--until": until, "--last": last}
     if group is not None or share is not None:
-        if any(one is not None for one in (partition, offset, *places.values())):
+        if any(one is not None for one in (partition, offset, start, until, last)):
             raise typer.BadParameter("a group chooses its partitions and offsets by itself")
         if has_filter:
             raise typer.BadParameter("a group would lose the records that a filter leaves out")
@@ -318,11 +287,11 @@ def consume(
         decode = schema is not None or (sys.stdout.isatty() and not json_output)
     target = find_target(bootstrap)
     options = common.client_options(security=target.security)
-    with _until_interrupted() as interrupted, Cluster(target.bootstrap, options) as cluster:
+    with until_interrupted() as interrupted, Cluster(target.bootstrap, options) as cluster:
         decoder = None
         if decode or has_filter:
             decoder = _decoder(cluster, target, topic, schema, registry)
-        run = _Run(
+        session = Session(
             target,
             cluster,
             topic,
@@ -336,10 +305,10 @@ def consume(
             interrupted,
         )
         if share is not None:
-            _consume_shared(run, share)
+            consume_shared(session, share)
             return
         if group is not None:
-            _consume_in_group(run, group, from_beginning=from_beginning, to_end=to_end)
+            consume_in_group(session, group, from_beginning=from_beginning, to_end=to_end)
             return
         count = len(cluster.topic(topic, wait_ms=0).partitions)
         if partition is not None and partition >= count:
@@ -349,16 +318,16 @@ def consume(
         indexes = list(range(count)) if partition is None else [partition]
         ends = to_end or until is not None or (last is not None and not follow)
         if ends or start is not None or last is not None or (has_filter and from_beginning):
-            first, stop = _place("--from", start, count), _place("--until", until, count)
-            starts = _consume_stored(run, indexes, first, stop, offset, last, follows=not ends)
+            first, stop = _position("--from", start, count), _position("--until", until, count)
+            starts = consume_stored(session, indexes, first, stop, offset, last, follows=not ends)
             if not ends:
-                _follow(run, starts, "earliest")
+                follow_offsets(session, starts, "earliest")
         elif offset is not None:
-            _follow(run, dict.fromkeys(indexes, offset), None)
+            follow_offsets(session, dict.fromkeys(indexes, offset), None)
         else:
-            _follow_from(run, indexes, from_beginning=from_beginning)
+            follow_from(session, indexes, from_beginning=from_beginning)
         if decoder is not None:
-            run.show.warn(decoder.warning)
+            session.show.warn(decoder.warning)
 
 
 def _decoder(
@@ -382,125 +351,14 @@ def _filter(
         return Filter(decoder, key or "", text or "", expressions=filters, where=where)
 
 
-def _place(option: str, text: str | None, partitions: int) -> Position | None:
+def _position(option: str, text: str | None, partitions: int) -> Position | None:
     if text is None:
         return None
     with units.usage_errors(option):
-        place = parse_position(text, now_ms=round(time.time() * 1000), partitions=partitions)
-    if place.note:
-        note(f"{option} is {place.note}.")
-    return place
-
-
-def _consume_stored(
-    run: _Run,
-    indexes: list[int],
-    start: Position | None,
-    until: Position | None,
-    offset: int | None,
-    last: int | None,
-    *,
-    follows: bool,
-) -> dict[int, int]:
-    """Print stored records, and return the offsets at which new records begin."""
-    from ottla.cli.stored_records import StoredRecords
-    from ottla.client.model import ISOLATION_LEVELS
-    from ottla.tools.search import TopicLog
-
-    if (
-        start
-        and until
-        and start.moment
-        and until.moment
-        and start.moment.timestamp_ms > until.moment.timestamp_ms
-    ):
-        raise typer.BadParameter("it is earlier than --from", param_hint="--until")
-    log = TopicLog(run.cluster, run.topic, isolation=ISOLATION_LEVELS[run.isolation])
-    ranges = log.ranges(indexes)
-    if offset is not None:
-        (whole,) = ranges.values()
-        if not whole.start <= offset <= whole.stop + sum(log.held_back.values()):
-            raise ConfigError(
-                f"partition {indexes[0]} of topic '{run.topic}' has no offset {offset}; it begins "
-                f"at {whole.start} and ends before {whole.stop}"
-            )
-        start = Position("offset", offset=offset)
-    stored = StoredRecords(log, ranges, run.wanted, lambda: bool(run.interrupted))
-    stored.narrow(start, until)
-    if last is not None:
-        with _on_interrupt(signal.default_int_handler):  # nothing is printed yet
-            stored.keep_last(last)
-    for records in stored.read(run.left):
-        for record in records:
-            run.show(record)
-        flush()
-    if not follows and not run.interrupted and run.left != 0:
-        if log.held_back:
-            note(
-                f"An open transaction hides {sum(log.held_back.values()):,} later offsets; "
-                "--isolation read_uncommitted reads them."
-            )
-        if run.wanted is not None and run.wanted.too_large:
-            note(f"{run.wanted.too_large:,} values were too large to compare their fields.")
-        if run.wanted is not None and not run.show.count:
-            note("No record matches.")
-    return {index: one.stop for index, one in ranges.items()}
-
-
-def _follow_from(run: _Run, indexes: list[int], *, from_beginning: bool) -> None:
-    from ottla.client.model import OffsetSpec
-
-    if from_beginning:
-        _follow(run, dict.fromkeys(indexes, OffsetSpec.EARLIEST), "earliest")
-        return
-    if sys.stderr.isatty():
-        note("Waiting for new records; --last 10 or --to-end prints stored ones. Ctrl-C ends.")
-    _follow(run, dict.fromkeys(indexes, OffsetSpec.LATEST), "latest")
-
-
-def _follow(run: _Run, starts: Mapping[int, int], reset: Start | None) -> None:
-    with _consumer(run, None, reset) as consumer:
-        consumer.assign({(run.topic, index): int(start) for index, start in starts.items()})
-        for records in _polls(run, consumer.poll, _RECORDS_MAX):
-            for record in records:
-                if run.wanted is None or run.wanted.matches(record):
-                    run.show(record)
-            flush()
-            if run.wanted is not None:
-                run.show.warn(run.wanted.decoder.warning)
-
-
-def _consume_in_group(run: _Run, group: str, *, from_beginning: bool, to_end: bool) -> None:
-    from ottla.client.model import ISOLATION_LEVELS, OffsetSpec
-    from ottla.client.offsets import list_offsets
-
-    with _consumer(run, group, "earliest" if from_beginning or to_end else "latest") as consumer:
-        consumer.subscribe([run.topic])
-        ends = {}
-        if to_end:
-            partitions = run.cluster.topic(run.topic).partitions
-            latest = {(run.topic, one.index): int(OffsetSpec.LATEST) for one in partitions}
-            listed = list_offsets(run.cluster, latest, ISOLATION_LEVELS[run.isolation])
-            ends = {key: one.offset or 0 for key, one in listed.items()}
-        for records in _polls(run, consumer.poll, _RECORDS_MAX):
-            for record in records:
-                run.show(record)
-            flush()
-            at = consumer.positions()
-            if to_end and all(at.get(key, -1) >= ends.get(key, 0) for key in consumer.assignment()):
-                return
-
-
-def _consumer(run: _Run, group: str | None, reset: Start | None) -> Consumer:
-    from ottla.client.consumer import Consumer
-
-    return Consumer(
-        run.target.bootstrap,
-        group=group,
-        offset_reset=reset,
-        isolation=run.isolation,
-        options=run.cluster.options,
-    )
+        position = parse_position(text, now_ms=round(time.time() * 1000), partitions=partitions)
+    if position.note:
+        note(f"{option} is {position.note}.")
+    return position
 
 
 def _check_share_options(
@@ -519,59 +377,3 @@ def _check_share_options(
             "all members of a share group have the same isolation level; instead of --isolation, "
             f"run 'ottla config set share.isolation.level=read_committed --group {share}'"
         )
-
-
-def _consume_shared(run: _Run, group: str) -> None:
-    from ottla.client.share_consumer import MAX_RECORDS, ShareConsumer
-
-    with ShareConsumer(run.target.bootstrap, group=group, options=run.cluster.options) as consumer:
-        consumer.subscribe([run.topic])
-        for records in _polls(run, consumer.poll, MAX_RECORDS):
-            for record in records:
-                run.show(record, delivery_count=record.delivery_count)
-                flush()
-                consumer.accept(record)
-            if unconfirmed := consumer.commit():
-                note(
-                    f"The broker did not confirm {len(unconfirmed)} of the printed records; they "
-                    "may be delivered again."
-                )
-
-
-def _polls(
-    run: _Run, poll: Callable[[float, int], list[_Record]], records_max: int
-) -> Iterator[list[_Record]]:
-    """Poll until the command ends, and never ask for more records than may still be printed."""
-    idle, timeout = 0.0, run.timeout
-    while not run.interrupted and run.left != 0:
-        wait = _POLL_SECONDS if timeout is None else min(_POLL_SECONDS, timeout - idle)
-        records = poll(max(0.0, wait), min(run.left or records_max, records_max))
-        yield records
-        idle = 0.0 if records else idle + wait
-        if timeout is not None and not records and idle >= timeout:
-            return
-
-
-@contextlib.contextmanager
-def _until_interrupted() -> Iterator[list[int]]:
-    """Yield a list that stays empty until the first Ctrl-C. A second Ctrl-C interrupts as usual.
-
-    An exception in the middle of a poll would leave it unclear which records have been printed.
-    """
-    interrupted: list[int] = []
-
-    def remember(number: int, frame: FrameType | None) -> None:
-        interrupted.append(number)
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-
-    with _on_interrupt(remember):
-        yield interrupted
-
-
-@contextlib.contextmanager
-def _on_interrupt(handler: Callable[[int, FrameType | None], object]) -> Iterator[None]:
-    before = signal.signal(signal.SIGINT, handler)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGINT, before)

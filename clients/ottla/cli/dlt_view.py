@@ -11,13 +11,13 @@ from datetime import UTC, datetime
 from itertools import islice
 from typing import Any
 
-from ottla.cli.consume import record_json
 from ottla.cli.output import print_table, say
 from ottla.client.fetcher import ConsumerRecord
 from ottla.client.leaders import TopicPartition
 from ottla.dead_letters.failure import Failure, read_failure
 from ottla.dead_letters.progress import Progress
 from ottla.dead_letters.retry import Report, Selection
+from ottla.record.json_format import record_json
 
 COUNTED_LETTERS_MAX = 10_000
 _BRIEF_CHARACTERS_MAX = 120

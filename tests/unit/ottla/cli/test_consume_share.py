@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from ottla.cli import consume
+from ottla.cli import consume_groups
 from ottla.cli.output import ReaderGone
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -27,7 +27,7 @@ def test_a_count_limit_acquires_no_further_record(ottla):
 
 def test_a_record_that_is_not_printed_is_delivered_again(ottla, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(consume, "flush", Mock(side_effect=[None, ReaderGone]))
+        patch.setattr(consume_groups, "flush", Mock(side_effect=[None, ReaderGone]))
         assert ottla(*COMMAND).code == 0
     again = ottla(*COMMAND, "-n", "1", "--json").json
     assert (again["value"], again["delivery_count"]) == ("0-1", 2)
