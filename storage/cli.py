@@ -22,6 +22,9 @@ app = typer.Typer(no_args_is_help=True)
 
 PROBLEMS_FOUND = 1
 _PROGRESS_EVERY_SECONDS = 2.0
+FromOffsetOption = Annotated[
+    int, typer.Option("--from", min=0, metavar="OFFSET", help="Start at this offset.")
+]
 
 
 @app.callback()
@@ -153,9 +156,7 @@ def dump(
     full: Annotated[
         bool, typer.Option("--full", help="Print keys and values at full length.")
     ] = False,
-    from_offset: Annotated[
-        int, typer.Option("--from", min=0, metavar="OFFSET", help="Start at this offset.")
-    ] = 0,
+    from_offset: FromOffsetOption = 0,
     max_rows: Annotated[
         int | None,
         typer.Option(
@@ -258,9 +259,7 @@ def replay(
         str, typer.Argument(metavar="FOLDER", help="The folder of one log, which no broker uses.")
     ],
     to: Annotated[str, typer.Option("--to", metavar="TOPIC", help="The topic to write to.")],
-    from_offset: Annotated[
-        int, typer.Option("--from", min=0, metavar="OFFSET", help="Start at this offset.")
-    ] = 0,
+    from_offset: FromOffsetOption = 0,
     partition: Annotated[
         int | None,
         typer.Option("--partition", min=0, help="Write to this partition. Default: by key."),

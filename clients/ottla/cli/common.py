@@ -32,6 +32,11 @@ BootstrapOption = Annotated[
     ),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON.")]
+SettingsOption = Annotated[
+    list[str] | None,
+    typer.Option("--set", help="A setting of all nodes, KEY=VALUE. Repeatable."),
+]
+TopicArgument = Annotated[str, typer.Argument(metavar="TOPIC", help="Name of the topic.")]
 
 
 def admin(at: str | Target | None, timeout: float = TIMEOUT_SECONDS) -> Admin:

@@ -13,7 +13,7 @@ import typer
 from typer.core import TyperCommand
 
 from ottla.cli import common, units
-from ottla.cli.common import BootstrapOption
+from ottla.cli.common import BootstrapOption, TopicArgument
 from ottla.cli.consume_groups import consume_in_group, consume_shared
 from ottla.cli.consume_partitions import consume_stored, follow_from, follow_offsets
 from ottla.cli.consume_session import Session, until_interrupted
@@ -62,7 +62,7 @@ class Command(TyperCommand):
 
 
 def consume(
-    topic: Annotated[str, typer.Argument(help="Name of the topic.")],
+    topic: TopicArgument,
     from_beginning: Annotated[
         bool,
         typer.Option(

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from ottla.cli.certs import CLIENT_PORT, require_cryptography
-from ottla.cli.common import JsonOption
+from ottla.cli.common import JsonOption, SettingsOption
 from ottla.cli.output import note, print_json, say
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.core.errors import ConfigError
@@ -72,10 +72,7 @@ def init(
         ),
     ] = None,
     racks: RacksOption = None,
-    settings: Annotated[
-        list[str] | None,
-        typer.Option("--set", help="A setting of all nodes, KEY=VALUE. Repeatable."),
-    ] = None,
+    settings: SettingsOption = None,
     controllers: Annotated[
         int, typer.Option("--controllers", help="How many hosts are controllers too: 3 or 5.")
     ] = 3,

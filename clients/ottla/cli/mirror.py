@@ -14,6 +14,7 @@ import typer
 from ottla.cli import common, mirror_source, mirror_switch, mirror_view, units
 from ottla.cli.backup_view import counted
 from ottla.cli.common import BootstrapOption, JsonOption
+from ottla.cli.mirror_switch import Name, OnlyTopics
 from ottla.cli.output import fail, note, print_json, say, suggest, visible
 from ottla.cli.progress import ProgressLine, bar
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
@@ -41,14 +42,10 @@ def _patterns(name: str, meaning: str) -> Any:
     return typer.Option(name, metavar="PATTERN", help=f"{meaning} Repeatable.")
 
 
-Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the link.")]
 Topics = Annotated[list[str] | None, _patterns("--topic", "Topics to copy, such as 'shop.*'.")]
 ExcludedTopics = Annotated[list[str] | None, _patterns("--exclude-topic", "Topics to leave out.")]
 Groups = Annotated[list[str] | None, _patterns("--group", "Groups whose offsets are copied.")]
 ExcludedGroups = Annotated[list[str] | None, _patterns("--exclude-group", "Groups to leave out.")]
-OnlyTopics = Annotated[
-    list[str] | None, typer.Option("--topic", metavar="TOPIC", help="Only this topic. Repeatable.")
-]
 Throttle = Annotated[
     str | None,
     typer.Option("--throttle", metavar="RATE", help="Limit the link, as in 50MB/s. 0: no limit."),

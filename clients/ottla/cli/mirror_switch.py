@@ -35,14 +35,14 @@ from ottla.core.problems import NAMES_MAX, named
 Report = TypeVar("Report", SwitchReport, ReverseReport)
 
 Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the link.")]
-Topics = Annotated[
+OnlyTopics = Annotated[
     list[str] | None, typer.Option("--topic", metavar="TOPIC", help="Only this topic. Repeatable.")
 ]
 
 
 def promote(
     name: Name,
-    topics: Topics = None,
+    topics: OnlyTopics = None,
     allow_members: Annotated[
         bool,
         typer.Option(
@@ -89,7 +89,7 @@ def promote(
 
 def failover(
     name: Name,
-    topics: Topics = None,
+    topics: OnlyTopics = None,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     yes: YesOption = False,

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 import typer
 
 from ottla.cli import common
-from ottla.cli.common import BootstrapOption
+from ottla.cli.common import BootstrapOption, TopicArgument
 from ottla.cli.destination import Destination
 from ottla.cli.exclusive import exclude
 from ottla.cli.line_input import BINARY, Form, examine, is_file, lines_of, whole_of
@@ -59,7 +59,7 @@ _ACKS: dict[AcksChoice, Acks] = {
 
 
 def produce(
-    topic: Annotated[str, typer.Argument(help="Name of the topic.")],
+    topic: TopicArgument,
     file: Annotated[
         Path | None,
         typer.Option(

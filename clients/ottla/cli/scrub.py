@@ -14,7 +14,7 @@ from typer.core import TyperGroup
 
 from ottla.cli import common
 from ottla.cli.backup_view import counted
-from ottla.cli.common import BootstrapOption, JsonOption
+from ottla.cli.common import BootstrapOption, JsonOption, TopicArgument
 from ottla.cli.output import fail, note, print_json, print_table, say, suggest, visible
 from ottla.cli.progress import ProgressLine, bytes_bar
 from ottla.cli.safeguards import (
@@ -130,7 +130,7 @@ def stop(
 
 @app.command("give-up")
 def give_up(
-    topic: Annotated[str, typer.Argument(metavar="TOPIC", help="Name of the topic.")],
+    topic: TopicArgument,
     partition: Annotated[int, typer.Argument(metavar="PARTITION", min=0, help="Its partition.")],
     offset: Annotated[
         int, typer.Argument(metavar="OFFSET", min=0, help="Any offset of the damaged range.")

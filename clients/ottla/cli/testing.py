@@ -14,7 +14,7 @@ from typing import Annotated, Final
 import typer
 
 from ottla.cli.apply import ApplyOption
-from ottla.cli.common import JsonOption
+from ottla.cli.common import JsonOption, SettingsOption
 from ottla.cli.up import parse_setting
 from ottla.core.operating_system import require_posix
 
@@ -25,10 +25,7 @@ def run_test_cluster(
     brokers: Annotated[
         int, typer.Option("--brokers", "-n", min=1, max=99, help="Number of brokers.")
     ] = 3,
-    settings: Annotated[
-        list[str] | None,
-        typer.Option("--set", help="A setting of all nodes, KEY=VALUE. Repeatable."),
-    ] = None,
+    settings: SettingsOption = None,
     secure: Annotated[
         bool, typer.Option("--secure", help="Demand TLS, a user with a password, and rights.")
     ] = False,

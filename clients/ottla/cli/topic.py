@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from ottla.cli import common, topic_deletion
-from ottla.cli.common import BootstrapOption, JsonOption
+from ottla.cli.common import BootstrapOption, JsonOption, TopicArgument
 from ottla.cli.output import note, print_json, print_table, say, suggest, visible
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.topic_deletion import NamesArgument
 from ottla.cli.units import setting_value
 
 if TYPE_CHECKING:
@@ -23,8 +24,6 @@ if TYPE_CHECKING:
     )
 
 app = typer.Typer(no_args_is_help=True)
-
-NamesArgument = Annotated[list[str], typer.Argument(metavar="TOPIC", help="One or more topics.")]
 
 
 @app.callback()
@@ -221,7 +220,7 @@ def describe(
 
 @app.command(name="add-partitions")
 def add_partitions(
-    name: topic_deletion.NameArgument,
+    name: TopicArgument,
     add: Annotated[
         int | None,
         typer.Option("--add", metavar="N", min=1, help="Add this number of partitions."),

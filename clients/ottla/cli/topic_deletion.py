@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from ottla.cli import common, units
-from ottla.cli.common import BootstrapOption, JsonOption
+from ottla.cli.common import BootstrapOption, JsonOption, TopicArgument
 from ottla.cli.output import fail, note, print_json, print_table, say
 from ottla.cli.safeguards import (
     DryRunOption,
@@ -37,7 +37,6 @@ _INTERNAL_TOPICS: Final = {
 }
 _SCHEMAS: Final = "the schema registry, whose ids the records of other topics need"
 
-NameArgument = Annotated[str, typer.Argument(metavar="TOPIC", help="Name of the topic.")]
 IdOption = Annotated[
     str | None,
     typer.Option(
@@ -46,10 +45,11 @@ IdOption = Annotated[
         help="Which deleted topic of this name, as 'ottla topic list --deleted' shows it.",
     ),
 ]
+NamesArgument = Annotated[list[str], typer.Argument(metavar="TOPIC", help="One or more topics.")]
 
 
 def delete(
-    names: Annotated[list[str], typer.Argument(metavar="TOPIC", help="One or more topics.")],
+    names: NamesArgument,
     if_exists: Annotated[
         bool, typer.Option("--if-exists", help="Do nothing if the topic does not exist.")
     ] = False,
@@ -183,7 +183,7 @@ def _note_undeletable(bootstrap: str | None, names: set[str]) -> None:
 
 
 def delete_records(
-    name: NameArgument,
+    name: TopicArgument,
     before: Annotated[
         str,
         typer.Option(
@@ -294,7 +294,7 @@ def _record_count(admin: Admin, name: str, partition_count: int) -> int:
 
 
 def undelete(
-    name: NameArgument,
+    name: TopicArgument,
     topic_id: IdOption = None,
     new_name: Annotated[
         str | None,
@@ -445,3 +445,6 @@ def _counted(count: int, noun: str) -> str:
 
 def _time(timestamp_ms: int) -> str:
     return time_text(timestamp_ms // 1000 * 1000)
+
+
+NameArgument = TopicArgument  # its name in 0.3.0

@@ -28,6 +28,7 @@ TopicOption = Annotated[
 PartitionOption = Annotated[
     int | None, typer.Option("--partition", min=0, help="Default: all partitions of the topic.")
 ]
+RequiredTopicOption = Annotated[str, typer.Option("--topic", metavar="TOPIC")]
 
 
 @app.callback()
@@ -130,7 +131,7 @@ def describe(
 
 @app.command()
 def producers(
-    topic: Annotated[str, typer.Option("--topic", metavar="TOPIC")],
+    topic: RequiredTopicOption,
     partition: PartitionOption = None,
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
@@ -187,7 +188,7 @@ def find_hanging(
 
 @app.command()
 def abort(
-    topic: Annotated[str, typer.Option("--topic", metavar="TOPIC")],
+    topic: RequiredTopicOption,
     partition: Annotated[int, typer.Option("--partition", min=0)],
     start_offset: Annotated[
         int,

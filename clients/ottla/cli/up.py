@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Annotated, Any, NoReturn
 import typer
 
 from ottla.cli.apply import ApplyOption, apply_at_start, read_file
-from ottla.cli.common import JsonOption
+from ottla.cli.common import JsonOption, SettingsOption
 from ottla.cli.folder import DEFAULT_DATA, DataOption
 from ottla.cli.next_steps import shell_setup
 from ottla.cli.output import note, say
@@ -71,10 +71,7 @@ def up(
         bool,
         typer.Option("--detach", help="Return when the cluster is ready, and leave it running."),
     ] = False,
-    settings: Annotated[
-        list[str] | None,
-        typer.Option("--set", help="A setting of all nodes, KEY=VALUE. Repeatable."),
-    ] = None,
+    settings: SettingsOption = None,
     secure: Annotated[
         bool,
         typer.Option(

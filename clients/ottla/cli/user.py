@@ -38,6 +38,9 @@ UserArgument = Annotated[
     str, typer.Argument(metavar="USER", help="The name, as in access control entries.")
 ]
 GroupsArgument = Annotated[list[str], typer.Argument(metavar="GROUP…", help="One or more groups.")]
+GenerateOption = Annotated[
+    bool, typer.Option("--generate", help="Generate a password, and show it once.")
+]
 
 
 @app.callback()
@@ -56,9 +59,7 @@ def add(
             help="File with the user's password. Default: ask for it.",
         ),
     ] = None,
-    generate: Annotated[
-        bool, typer.Option("--generate", help="Generate a password, and show it once.")
-    ] = False,
+    generate: GenerateOption = False,
     mechanism: Annotated[
         list[str] | None,
         typer.Option(
@@ -243,9 +244,7 @@ def change_password(
             help="File with your new password. Default: ask for it.",
         ),
     ] = None,
-    generate: Annotated[
-        bool, typer.Option("--generate", help="Generate a password, and show it once.")
-    ] = False,
+    generate: GenerateOption = False,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
