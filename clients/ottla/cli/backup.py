@@ -11,6 +11,7 @@ import typer
 from ottla.cli import common
 from ottla.cli.backup_view import counted, expiry_text, moment, print_points, print_status
 from ottla.cli.common import BootstrapOption, JsonOption
+from ottla.cli.offline_archive import offline_archive
 from ottla.cli.output import fail, print_json, say, suggest
 from ottla.cli.progress import bytes_progress
 from ottla.cli.safeguards import (
@@ -102,9 +103,7 @@ def list_points(
             points = admin.list_restore_points(cluster_id)
     else:
         url = readable_archive(archive, bootstrap)
-        from ottla_server import archive as offline
-
-        points = offline.list_points(url, cluster_id)
+        points = offline_archive().list_points(url, cluster_id)
     if json_output:
         print_json([asdict(point) for point in points])
     elif expired and not points:
@@ -182,10 +181,8 @@ def verify(
     exit code is 1 if an object is damaged or missing.
     """
     url = readable_archive(archive, bootstrap)
-    from ottla_server import archive as offline
-
     with bytes_progress("Verifying") as on_progress:
-        result = offline.verify(url, cluster_id, point, on_progress)
+        result = offline_archive().verify(url, cluster_id, point, on_progress)
     if json_output:
         print_json(asdict(result))
     else:

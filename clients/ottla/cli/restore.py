@@ -14,6 +14,7 @@ from ottla.cli.backup import ClusterIdOption, readable_archive
 from ottla.cli.backup_view import counted, print_plan
 from ottla.cli.common import BootstrapOption, JsonOption
 from ottla.cli.folder import DEFAULT_DATA, DataOption, chosen_cluster
+from ottla.cli.offline_archive import offline_archive
 from ottla.cli.output import note, print_json, say
 from ottla.cli.progress import ProgressLine, bytes_bar, bytes_progress
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
@@ -177,10 +178,8 @@ def restore(
         if not executed:
             return
     if is_new or (archive is not None and not executed):
-        from ottla_server import archive as offline
-
         # A wrong name or time must not leave a cluster behind.
-        plan = offline.plan(url, request, brokers or DEFAULT_BROKERS)
+        plan = offline_archive().plan(url, request, brokers or DEFAULT_BROKERS)
         if not executed:
             _print_dry_run(plan, json_output)
             return
@@ -286,12 +285,12 @@ def _convert(
     directories: list[Path], url: str, request: RestoreRequest, *, is_new: bool, json_output: bool
 ) -> RestoreRequest:
     """Write Kafka's directories to the archive, and return the request that restores them."""
-    from ottla_server import archive as offline
-
     if is_new and not request.is_dry_run:
         create_archive(url)
     with bytes_progress("Converting") as on_progress:
-        done = offline.convert(directories, None if request.is_dry_run else url, on_progress)
+        done = offline_archive().convert(
+            directories, None if request.is_dry_run else url, on_progress
+        )
     if json_output and request.is_dry_run:
         print_json({**asdict(done), "manifest_key": None, "executed": False})
     else:

@@ -1,0 +1,37 @@
+"""Reads an archive without a broker, with code that the server registers as an entry point."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, Protocol, cast
+
+from ottla.core.backup import RestorePlan, RestorePoint, RestoreRequest
+from ottla.core.errors import ConfigError
+
+OnProgress = Callable[[int, int], None]
+
+
+class OfflineArchive(Protocol):
+    """The functions of `ottla_server.archive`. `Any` is a dataclass of the server."""
+
+    def list_points(self, url: str, cluster_id: str | None) -> list[RestorePoint]: ...
+    def plan(self, url: str, request: RestoreRequest, broker_count: int) -> RestorePlan: ...
+    def verify(
+        self, url: str, cluster_id: str | None, point: str | None, on_progress: OnProgress
+    ) -> Any: ...
+    def convert(
+        self, directories: Sequence[Path], url: str | None, on_progress: OnProgress
+    ) -> Any: ...
+
+
+def offline_archive() -> OfflineArchive:
+    """Call `require_server` first, which explains a server that is not installed at all."""
+    from importlib.metadata import entry_points
+
+    for entry in entry_points(group="ottla.server", name="archive"):
+        return cast(OfflineArchive, entry.load())
+    raise ConfigError(
+        "the installed server is older than this command line; upgrade it with "
+        'pip install --upgrade "ottla[server]"'
+    )

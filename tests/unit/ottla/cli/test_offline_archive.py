@@ -1,0 +1,27 @@
+"""The commands that read an archive find the server's code through its entry point."""
+
+from inspect import signature
+
+import pytest
+
+from ottla.cli.offline_archive import OfflineArchive, offline_archive
+
+
+def test_the_server_has_the_functions_that_the_commands_expect():
+    archive = offline_archive()
+    for name in (name for name in vars(OfflineArchive) if not name.startswith("_")):
+        _, *expected = signature(getattr(OfflineArchive, name)).parameters.values()
+        assert list(signature(getattr(archive, name)).parameters.values()) == expected
+
+
+@pytest.mark.parametrize("command", ["backup list", "backup verify", "restore --dry-run"])
+@pytest.mark.parametrize(("is_installed", "reason"), [(False, "not installed"), (True, "is older")])
+def test_a_missing_or_old_server_is_explained(
+    ottla, monkeypatch, tmp_path, command, is_installed, reason
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("ottla.tools.local.cluster.server_is_installed", lambda: is_installed)
+    monkeypatch.setattr("importlib.metadata.entry_points", lambda **_: ())
+    result = ottla(*command.split(), "--archive", str(tmp_path))
+    assert result.code == 1
+    assert reason in result.errors
