@@ -35,6 +35,7 @@ from typing import Any
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.slicing import no_pauses
 from storage.checkpoints import Checkpoints, LogKey
 from storage.compaction.deletions import Deletions
 from storage.config import LogConfig
@@ -287,6 +288,7 @@ class LocalLog(ReadableLog):
         """Rises with every truncation and every repair."""
         return self.truncations + self._repairs
 
+    @no_pauses
     def truncate_to(self, offset: int) -> None:
         """Drop everything from `offset` on; a batch or damaged range that holds it goes whole."""
         if offset >= self.log_end_offset:

@@ -21,16 +21,21 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers import produce
-from broker.api.handlers.produce_acks import TIMED_OUT
+from broker.api.handlers.produce_acks import TIMED_OUT, write_error
 from broker.api.network.exchange import Exchange
 from broker.api.security.access import Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import TooLong
+from ottla.core.slicing import TooLong, no_pauses
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_request import (
     PartitionProduceData,
     ProduceRequest,
     TopicProduceData,
+)
+from ottla.protocol.messages.produce_response import (
+    PartitionProduceResponse,
+    ProduceResponse,
+    TopicProduceResponse,
 )
 from ottla.record.batch import ATTRIBUTES_POSITION, HEADER_SIZE, TRANSACTIONAL_BIT
 
@@ -118,11 +123,15 @@ class SingleBatch(Exchange):
         self._services.deadlines.discard(self, self._deadline_s)
         self.complete(self._body)
 
+    @no_pauses
     def fail(self, error: ProtocolError) -> None:
         self._services.deadlines.discard(self, self._deadline_s)
         self._services.errors.note(ApiKey.PRODUCE, error.code)
-        request = _request(self._partition, 1, None)
-        self.complete(produce.fail(request, self.version, error.code, error.message))
+        partition = self._partition
+        result = PartitionProduceResponse(partition.index)
+        write_error(result, error.code, error.message, self.version)
+        topic = TopicProduceResponse(partition.topic, partition.topic_id, [result])
+        self.complete(ProduceResponse([topic]))
 
     def expire(self) -> None:
         if not self.is_done and self._waiter is not None:
@@ -181,7 +190,7 @@ def _decode(
     return acks, timeout_ms, topic, index, frame[target_at:target_end], batch
 
 
-def _request(partition: Partition, acks: int, batch: memoryview | None) -> ProduceRequest:
+def _request(partition: Partition, acks: int, batch: memoryview) -> ProduceRequest:
     """The request as the handler's functions for errors need it."""
     data = PartitionProduceData(partition.index, batch)
     topic = TopicProduceData(partition.topic, partition.topic_id, [data])

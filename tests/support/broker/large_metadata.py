@@ -28,12 +28,19 @@ from controller.state_machine import Applied, Restored
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.slicing import run_steps
 from tests.support.broker.replica_manager import Node, lead, running
-from tests.support.turns.measuring import REAL_TURN_MS_MAX, SAMPLES_MAX, SLOWDOWN_MAX
+from tests.support.turns.measuring import (
+    ANY_TURN_MS_MAX,
+    REAL_TURN_MS_MAX,
+    SAMPLES_MAX,
+    SLOWDOWN_MAX,
+)
 from tests.support.waiting import async_wait_until
 from tests.unit.broker.replication.replication_support import TOPIC_ID
 
 TURN_MS_MAX = SLOWDOWN_MAX * REAL_TURN_MS_MAX
-"""Also at the limits. Without steps, the smaller size needs 150 ms."""
+"""Without steps, the smaller size needs 150 ms."""
+LIMIT_COUNT = 100_000
+"""So many objects are freed in one turn, which needs the larger bound."""
 CREATED = TopicCreated("topic", TOPIC_ID, False)
 
 
@@ -80,12 +87,12 @@ def in_short_turns(measure: Callable[[int], AsyncIterator[float]]):
     """`measure` yields the longest turn of each of its steps. The lowest sample counts."""
 
     async def check(count: int) -> None:
-        samples = []
+        samples, bound = [], TURN_MS_MAX if count < LIMIT_COUNT else ANY_TURN_MS_MAX
         for _ in range(SAMPLES_MAX):
             samples.append(max([turn_ms async for turn_ms in measure(count)]))
-            if samples[-1] < TURN_MS_MAX:
+            if samples[-1] < bound:
                 break
-        assert min(samples) < TURN_MS_MAX
+        assert min(samples) < bound
 
     return check
 

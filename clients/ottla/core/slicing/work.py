@@ -278,24 +278,5 @@ def _drive(coroutine: Coroutine[Any, Any, T]) -> T:
         return cast(T, end.value)
 
 
-def drain(items: list[T]) -> Iterable[T]:
-    """The items in order. A long list is emptied meanwhile, with pauses: freeing it takes long."""
-    return items if len(items) <= FREE_STEPS else _drain(items)
-
-
-def discard(items: list[T]) -> None:
-    """Free most of a long list, with pauses."""
-    while len(items) > FREE_STEPS:
-        del items[-FREE_STEPS:]
-        pause(FREE_STEPS)
-
-
-def _drain(items: list[T]) -> Iterator[T]:
-    items.reverse()
-    while items:
-        pause()
-        yield items.pop()
-
-
 async def _finish(work: Work[T]) -> T:
     return await work
