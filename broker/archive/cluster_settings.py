@@ -79,7 +79,7 @@ def _records(state: ClusterState) -> Iterator[Record]:
     configs, quotas = state.configs.copy(), state.quotas.copy()
     credentials, acls = state.scram_credentials.copy(), state.acls.copy()
     accounts = state.accounts.copy()
-    for (kind, name), values in paced(configs.items()):
+    for (kind, name), values in configs.items():
         if kind in (GROUP, CLIENT_METRICS) or (kind, name) == (BROKER, ALL_BROKERS):
             yield ConfigsChanged(kind, name, values)
     for entity, limits in quotas.items():
@@ -135,12 +135,12 @@ def missing(
         if resource == (BROKER, ALL_BROKERS):
             values = _fitted(values, broker_count, notes)
         new.replay(ConfigsChanged(*resource, lacking(values, state.configs.get(resource, {}))))
-    for entity, limits in paced(old.quotas.items()):
+    for entity, limits in old.quotas.items():
         new.replay(QuotasChanged(entity, lacking(limits, state.quotas.get(entity, {}))))
     # An old password of another mechanism must not open the account of a user of this cluster.
     users = {
         user
-        for (user, mechanism), credential in paced(state.scram_credentials.items())
+        for (user, mechanism), credential in state.scram_credentials.items()
         if old.scram_credentials.get((user, mechanism)) != credential
     }
     for (user, mechanism), credential in paced(old.scram_credentials.items()):
@@ -179,8 +179,8 @@ def check_access(
     groups: frozenset[str] = frozenset(),
 ) -> None:
     """Raise INVALID_REQUEST if the `new` entries would lock the operator out, at any address."""
-    before = [acl for acl in paced(own) if acl.resource is ResourceType.CLUSTER]
-    after = before + [acl for acl in paced(new) if acl.resource is ResourceType.CLUSTER]
+    before = [acl for acl in own if acl.resource is ResourceType.CLUSTER]
+    after = before + [acl for acl in new if acl.resource is ResourceType.CLUSTER]
     both = rules(before), rules(after)
     for host in paced({acl.host for acl in after}):
         may_before, may_after = (

@@ -523,7 +523,7 @@ def _by_leader(wanted: list[Wanted], cut: Cut) -> list[tuple[int, list[Wanted]]]
 def _mark_topics(manifest: Manifest, before: Manifest, cut: Cut) -> None:
     """Note which topics do not reach the cut, and whether one has left the archive."""
     left = {topic.topic_id for topic in paced(before.topics) if topic.is_backed_up}
-    for topic in paced(manifest.topics):
+    for topic in manifest.topics:
         if topic.is_backed_up:
             left.discard(topic.topic_id)
         topic.is_partial = not all(

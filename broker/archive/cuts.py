@@ -163,7 +163,7 @@ class Cutter:
 def _requests(topics: Iterable[TopicMetadata]) -> dict[int, pb.Request]:
     """By leader."""
     requests: dict[int, pb.Request] = {}
-    for topic in paced(topics):
+    for topic in topics:
         entries: dict[int, pb.TopicPartitions] = {}
         for partition in paced(topic.partitions):
             if (leader_id := partition.leader_id) is None:

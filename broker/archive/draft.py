@@ -69,7 +69,7 @@ class Draft:
 
         def list_topics() -> list[Wanted]:
             wanted: list[Wanted] = []
-            for topic in paced(topics):
+            for topic in topics:
                 if topic.topic_id not in waiting:
                     wanted += self._list(state, topic, log_config(topic), cut)
             for before in paced(self._before.values()):

@@ -146,7 +146,7 @@ def long_partitions(manifest: Manifest) -> list[Partition]:
     """Those that may have enough extents for a page."""
     return [
         partition
-        for topic in paced(manifest.topics)
+        for topic in manifest.topics
         for partition in paced(topic.partitions)
         if len(partition.extents) >= PAGE_EXTENTS and not partition.extents[-PAGE_EXTENTS].is_page
     ]

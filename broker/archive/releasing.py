@@ -32,7 +32,7 @@ def expired_of(
                     one.end_offset,
                     node_timestamp_ms(clock, one.retention_timestamp_ms),
                 )
-                for one in paced(tier.extents)
+                for one in tier.extents
             ]
         elif config.is_tiered and not view.is_current:
             continue

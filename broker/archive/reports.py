@@ -107,7 +107,7 @@ def status_of(
     """Run it in slices. Only the archive coordinator knows all of it."""
     manifest, own = archive.view.manifest or pb.Manifest(), archive.status()
     cluster_id, deletions = manifest.cluster_id or cluster_id, manifest.deletions
-    complete = [point for point in paced(manifest.points) if not point.lacks]
+    complete = [point for point in manifest.points if not point.lacks]
     ends = described(cluster_id, [*complete[:1], *complete[-1:]])
     topics = [topic for topic in paced(manifest.topics) if topic.name not in INTERNAL_TOPICS]
     return BackupStatus(
@@ -119,13 +119,13 @@ def status_of(
         point_count=len(manifest.points),
         oldest_point=ends[0] if ends else None,
         latest_point=ends[-1] if ends else None,
-        topic_count=sum(topic.is_backed_up for topic in paced(topics)),
-        tiered_topic_count=sum(topic.is_tiered for topic in paced(topics)),
+        topic_count=sum(topic.is_backed_up for topic in topics),
+        tiered_topic_count=sum(topic.is_tiered for topic in topics),
         records_bytes=sum(
             extent.records_bytes
             for topic in topics
             for partition in paced(topic.partitions)
-            for extent in paced(partition.extents)
+            for extent in partition.extents
         ),
         generation=manifest.generation,
         lag_offsets=own.lag,

@@ -408,7 +408,7 @@ class Restorer:
         topics, logs = self._metadata.state.topics, self._replicas.log_manager
         return [
             topic.topic_id
-            for topic in filter(None, map(topics.get, paced(topic_ids)))
+            for topic in filter(None, map(topics.get, topic_ids))
             if all(
                 self._node_id not in _electable_of(one) or logs.get_log(one.topic_id, one.index)
                 for one in paced(topic.partitions)
@@ -499,7 +499,7 @@ def _electable(state: ClusterState, restores: list[Restore]) -> dict[int, set[Uu
     awaited: dict[int, set[Uuid]] = {}
     for restore in restores:
         topic = state.topics.get(restore.topic_id)
-        if topic is not None and all(one.leader_id is not None for one in paced(topic.partitions)):
+        if topic is not None and all(one.leader_id is not None for one in topic.partitions):
             for one in paced(topic.partitions):
                 for broker_id in _electable_of(one):
                     awaited.setdefault(broker_id, set()).add(topic.topic_id)
@@ -553,7 +553,7 @@ def _plan_of(
     """The topics of `sources` that are not `new` exist already."""
     planned = {topic.name: (topic.replication_factor, topic.is_download) for topic in new}
     topics = []
-    for name, topic in paced(sources.items()):
+    for name, topic in sources.items():
         if name not in planned and (restore := _restore_of(state, name)) is not None:
             replicas = state.topics[restore.topic_id].partitions[0].replicas
             planned[name] = len(replicas), restore.is_download

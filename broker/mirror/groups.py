@@ -108,8 +108,8 @@ class GroupCopier:
             await context.groups.topic.ensure()
         by_broker: dict[int | None, list[GroupCopy]] = defaultdict(list)
         is_idle = previous is not None and previous.found == found
-        for group_id, commits in paced(found.offsets.items()):
-            for (name, _), (offset, _) in paced(commits.items()):
+        for group_id, commits in found.offsets.items():
+            for (name, _), (offset, _) in commits.items():
                 result.sums[group_id, name] += offset
             offsets = [
                 OffsetCopy(*key, copies[key[0]].since_timestamp_ms, *commit, ends[key])

@@ -167,7 +167,7 @@ class Verifier:
         names = {name for name, _ in keys}
         promoted = {one for one in names if self._copy(link, one).state is MirrorState.PROMOTED}
         first, ours = await self._both_sides(link, source, keys)
-        unequal = [key for key in paced(first) if ours.get(key) != first[key]]
+        unequal = [key for key in first if ours.get(key) != first[key]]
         equal, theirs = len(first) - len(unequal), first
         if unequal:
             await asyncio.sleep(GROUP_ROUND_SECONDS)

@@ -56,7 +56,7 @@ async def handle(
     if version >= _MANY:
         Permission(services.authorizer, context.session, _ACT_AS_BROKER).check(CLUSTER_NAME)
     transactions = _transactions(request, version)
-    adding = [_add(services, context, requested) for requested in paced(transactions)]
+    adding = [_add(services, context, requested) for requested in transactions]
     return _response(version, [await added for added in paced(adding)])
 
 
@@ -113,12 +113,12 @@ async def _added(
         added_codes = await added
     except ProtocolError as error:
         code = fenced_code(error.code, is_new=version >= _FENCED)
-        return _result(requested, dict.fromkeys(paced(partitions), code))
-    return _result(requested, dict(paced(zip(partitions, added_codes, strict=True))))
+        return _result(requested, dict.fromkeys(partitions, code))
+    return _result(requested, dict(zip(partitions, added_codes, strict=True)))
 
 
 def _partitions(topics: Iterable[AddPartitionsToTxnTopic]) -> list[TopicPartition]:
-    return [(topic.name, index) for topic in paced(topics) for index in paced(topic.partitions)]
+    return [(topic.name, index) for topic in topics for index in paced(topic.partitions)]
 
 
 def _refusals(
@@ -132,7 +132,7 @@ def _refusals(
         return {}
     may_write = Permission(services.authorizer, context.session, _WRITE_TRANSACTION)
     if not may_write.covers(requested.transactional_id):
-        return dict.fromkeys(paced(partitions), ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+        return dict.fromkeys(partitions, ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
     may_write = Permission(services.authorizer, context.session, _WRITE_TOPIC)
     return {
         (name, index): ErrorCode.TOPIC_AUTHORIZATION_FAILED
@@ -166,7 +166,7 @@ def _result(
                     for index in paced(topic.partitions)
                 ],
             )
-            for topic in paced(requested.topics)
+            for topic in requested.topics
         ],
     )
 
@@ -186,8 +186,8 @@ def fail(
     response = _response(
         version,
         [
-            _result(requested, dict.fromkeys(paced(_partitions(requested.topics)), code))
-            for requested in paced(_transactions(request, version))
+            _result(requested, dict.fromkeys(_partitions(requested.topics), code))
+            for requested in _transactions(request, version)
         ],
     )
     if version >= _MANY:

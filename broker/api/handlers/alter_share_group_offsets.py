@@ -37,7 +37,7 @@ async def handle(
     known = services.groups.topics_view().topics
     start_offsets: dict[ShareKey, int | None] = {}
     topics = []
-    for requested in paced(request.topics):
+    for requested in request.topics:
         name = requested.topic_name
         is_allowed = may_read.covers(name)
         topic_id, count = known[name] if is_allowed and name in known else (NIL_UUID, 0)

@@ -87,7 +87,7 @@ def _described(services: BrokerServices, group: ConsumerGroupDescription) -> Des
         group_epoch=group.epoch,
         assignment_epoch=group.assignment_epoch,
         assignor_name=group.assignor,
-        members=[_member(services, member) for member in paced(group.members)],
+        members=[_member(services, member) for member in group.members],
     )
 
 
@@ -112,7 +112,7 @@ def _topics(group: DescribedGroup) -> set[str]:
     """The topics that members have or are going to have."""
     return {
         topic.topic_name
-        for member in paced(group.members)
+        for member in group.members
         for assignment in (member.assignment, member.target_assignment)
         for topic in assignment.topic_partitions
     }

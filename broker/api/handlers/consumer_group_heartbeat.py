@@ -66,9 +66,7 @@ def handle(
         owned=(
             None
             if owned is None
-            else frozenset(
-                (t.topic_id, index) for t in paced(owned) for index in paced(t.partitions)
-            )
+            else frozenset((t.topic_id, index) for t in owned for index in paced(t.partitions))
         ),
         regex=request.subscribed_topic_regex,
         may_describe=may_describe.covers,

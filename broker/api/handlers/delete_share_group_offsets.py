@@ -32,11 +32,11 @@ async def handle(
 ) -> DeleteShareGroupOffsetsResponse:
     may_read = Permission(services.authorizer, context.session, _READ_TOPIC)
     known = services.groups.topics_view().topics
-    names = dict.fromkeys(topic.topic_name for topic in paced(request.topics))
+    names = dict.fromkeys(topic.topic_name for topic in request.topics)
     allowed = set(filter(may_read.covers, paced(names)))
     deleted = set()
     if allowed:
-        topic_ids = frozenset(known[name][0] for name in paced(allowed) if name in known)
+        topic_ids = frozenset(known[name][0] for name in allowed if name in known)
         deleted = await services.share_groups.open().delete_offsets(request.group_id, topic_ids)
     topics = []
     for name in paced(names):

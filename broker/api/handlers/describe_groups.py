@@ -75,7 +75,7 @@ def _described(group: GroupDescription) -> DescribedGroup:
                 member.metadata,
                 member.assignment,
             )
-            for member in paced(group.members)
+            for member in group.members
         ],
     )
 

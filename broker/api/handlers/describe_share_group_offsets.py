@@ -48,7 +48,7 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: DescribeShareGroupOffsetsRequest
 ) -> DescribeShareGroupOffsetsResponse:
     groups = []
-    for group_id, group in paced({one.group_id: one for one in paced(request.groups)}.items()):
+    for group_id, group in {one.group_id: one for one in request.groups}.items():
         try:
             topics = await _topics(services, context, group)
             groups.append(DescribeShareGroupOffsetsResponseGroup(group_id, topics))
@@ -63,7 +63,7 @@ async def _topics(
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     listed: dict[str, set[int]] = {}
     for requested in paced(group.topics or ()):
-        listed.setdefault(requested.topic_name, set()).update(paced(requested.partitions))
+        listed.setdefault(requested.topic_name, set()).update(requested.partitions)
 
     def is_wanted(name: str, index: int) -> bool:
         return group.topics is None or index in listed.get(name, ())
@@ -75,11 +75,11 @@ async def _topics(
         for key, state in paced(by_key.items())
         if key.topic_id in view.names
     }
-    for name, index in paced(states):
+    for name, index in states:
         listed.setdefault(name, set()).add(index)
     bounds = await _bounds(services, states) if context.api_version >= _WITH_LAG else {}
     topics = []
-    for name, indexes in paced(listed.items()):
+    for name, indexes in listed.items():
         topic = DescribeShareGroupOffsetsResponseTopic(name, NIL_UUID, [])
         if may_describe.covers(name):
             topic.topic_id = view.topics[name][0] if name in view.topics else NIL_UUID

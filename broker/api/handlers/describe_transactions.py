@@ -38,7 +38,7 @@ _DESCRIBE_TOPIC: Final = Access(
 async def handle(
     services: BrokerServices, context: RequestContext, request: DescribeTransactionsRequest
 ) -> DescribeTransactionsResponse:
-    names = list(dict.fromkeys(paced(request.transactional_ids)))
+    names = list(dict.fromkeys(request.transactional_ids))
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     states = []
     async for name, result in outcomes_of(names, services.transactions.describe):
@@ -59,7 +59,7 @@ def _described(name: str, stored: StoredTransaction, may_describe: Permission) -
         transaction_start_time_ms=stored.start_timestamp_ms,
         producer_id=stored.producer_id,
         producer_epoch=stored.producer_epoch,
-        topics=[TopicData(*topic) for topic in paced(topics)],
+        topics=[TopicData(*topic) for topic in topics],
     )
 
 

@@ -73,7 +73,7 @@ def _joined(version: int, result: JoinResult) -> JoinGroupResponse:
         member_id=result.member_id,
         members=[
             JoinGroupResponseMember(member.member_id, member.instance_id, member.metadata)
-            for member in paced(result.members)
+            for member in result.members
         ],
     )
 

@@ -46,7 +46,7 @@ def handle(
     version = context.api_version
     offsets: list[OffsetToCommit] = []
     codes: list[ErrorCode | None] = []  # of each requested partition; None: to be committed
-    for requested in paced(request.topics):
+    for requested in request.topics:
         topic = _topic(services, version, requested)
         for partition in paced(requested.partitions):
             code = _fault(topic, partition.partition_index, version)
@@ -100,7 +100,7 @@ def _committed(
     request: OffsetCommitRequest, codes: list[ErrorCode | None], committed: list[ErrorCode]
 ) -> OffsetCommitResponse:
     results = iter(committed)
-    return _response(request, [next(results) if code is None else code for code in paced(codes)])
+    return _response(request, [next(results) if code is None else code for code in codes])
 
 
 def _response(request: OffsetCommitRequest, codes: list[ErrorCode]) -> OffsetCommitResponse:
@@ -116,7 +116,7 @@ def _response(request: OffsetCommitRequest, codes: list[ErrorCode]) -> OffsetCom
                     for partition in paced(requested.partitions)
                 ],
             )
-            for requested in paced(request.topics)
+            for requested in request.topics
         ]
     )
 
@@ -126,7 +126,7 @@ def fail(
 ) -> OffsetCommitResponse:
     """The same error for every partition. The response has no other place for it."""
     return _response(
-        request, [code] * sum(len(requested.partitions) for requested in paced(request.topics))
+        request, [code] * sum(len(requested.partitions) for requested in request.topics)
     )
 
 

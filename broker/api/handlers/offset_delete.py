@@ -37,7 +37,7 @@ def handle(
     state = services.metadata.state
     wanted: list[tuple[str, int]] = []
     codes: list[ErrorCode | None] = []  # of each requested partition; None: to be deleted
-    for requested in paced(request.topics):
+    for requested in request.topics:
         topic = state.topic_named(requested.name)
         for partition in paced(requested.partitions):
             index = partition.partition_index
@@ -59,7 +59,7 @@ def _deleted(
     request: OffsetDeleteRequest, codes: list[ErrorCode | None], deleted: list[ErrorCode]
 ) -> OffsetDeleteResponse:
     results = iter(deleted)
-    rest = iter([next(results) if code is None else code for code in paced(codes)])
+    rest = iter([next(results) if code is None else code for code in codes])
     return OffsetDeleteResponse(
         topics=[
             OffsetDeleteResponseTopic(
@@ -69,7 +69,7 @@ def _deleted(
                     for partition in paced(requested.partitions)
                 ],
             )
-            for requested in paced(request.topics)
+            for requested in request.topics
         ]
     )
 

@@ -62,7 +62,7 @@ def handle(
     groups = _groups(request, version)
     stable = request.require_stable
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
-    for group in paced(groups):
+    for group in groups:
         _name_topics(services, version, group)
     if len(groups) == 1:
         group = groups[0]
@@ -126,7 +126,7 @@ def _name_topics(services: BrokerServices, version: int, group: OffsetFetchReque
     check of a right, or report "no offset" for a topic that was never asked for.
     """
     if version >= _BY_ID:
-        for requested in paced(group.topics or ()):
+        for requested in group.topics or ():
             if (topic := services.metadata.state.topics.get(requested.topic_id)) is not None:
                 requested.name = topic.name
 
@@ -146,7 +146,7 @@ def _fetched(
     rest = iter(partitions)
     for requested in paced(group.topics):
         name = None if version >= _BY_ID and not requested.name else requested.name
-        found = [next(rest) for _ in paced(requested.partition_indexes)]
+        found = [next(rest) for _ in requested.partition_indexes]
         if name is not None and not may_describe.covers(name):
             code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
             found = [
@@ -154,7 +154,7 @@ def _fetched(
                 for index in paced(requested.partition_indexes)
             ]
         if name is None:
-            for partition in paced(found):
+            for partition in found:
                 partition.error_code = int(ErrorCode.UNKNOWN_TOPIC_ID)
         topics.append(OffsetFetchResponseTopics(requested.name, requested.topic_id, found))
     return OffsetFetchResponseGroup(group.group_id, topics)
@@ -223,7 +223,7 @@ def _failed(
                 for index in paced(requested.partition_indexes)
             ],
         )
-        for requested in paced(group.topics)
+        for requested in group.topics
     ]
     return OffsetFetchResponseGroup(group.group_id, topics, int(code))
 
@@ -247,7 +247,7 @@ def _response(version: int, groups: list[OffsetFetchResponseGroup]) -> OffsetFet
                     for partition in paced(topic.partitions)
                 ],
             )
-            for topic in paced(only.topics)
+            for topic in only.topics
         ],
         error_code=only.error_code,
     )

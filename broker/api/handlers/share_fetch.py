@@ -64,7 +64,7 @@ def handle(
             fetch.forgotten = [
                 ShareKey(group_id, topic.topic_id, index)
                 for topic in forgotten
-                for index in paced(topic.partitions)
+                for index in topic.partitions
             ]
         results = leader.serve(fetch)
     except ProtocolError as error:

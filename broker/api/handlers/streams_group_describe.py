@@ -53,7 +53,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: StreamsGroupDescribeRequest
 ) -> Reply[wire.StreamsGroupDescribeResponse]:
     check_level(services.metadata.state)
-    group_ids = list(dict.fromkeys(paced(request.group_ids)))
+    group_ids = list(dict.fromkeys(request.group_ids))
     outcomes = outcomes_of(group_ids, lambda i: services.groups.ask(DescribeStreams(i)))
     return _respond(services, context, request, outcomes)
 
@@ -99,7 +99,7 @@ def _described(group: StreamsGroup, configuration: Configuration) -> wire.Descri
             [_topic(topic, configuration) for topic in part.changelogs],
             [_topic(topic, configuration) for topic in part.repartition_sources],
         )
-        for part in paced(group.topology.subtopologies)
+        for part in group.topology.subtopologies
     ]
     return wire.DescribedGroup(
         group_id=group.group_id,
@@ -139,7 +139,7 @@ def _member(group: StreamsGroup, member_id: str) -> wire.Member:
 
 
 def _offsets(offsets: TaskOffsets) -> list[wire.TaskOffset]:
-    return [wire.TaskOffset(*task, offset) for task, offset in paced(offsets.items())]
+    return [wire.TaskOffset(*task, offset) for task, offset in offsets.items()]
 
 
 def _assignment(tasks: Tasks) -> wire.Assignment:
@@ -153,7 +153,7 @@ def _description(description: stored.TopologyDescription) -> wire.TopologyDescri
     return wire.TopologyDescription(
         [
             wire.TopologyDescriptionSubtopology(part.subtopology_id, list(map(_node, part.nodes)))
-            for part in paced(description.subtopologies)
+            for part in description.subtopologies
         ],
         [
             wire.TopologyDescriptionGlobalStore(_node(store.source), _node(store.processor))

@@ -124,7 +124,7 @@ def _offsets(offsets: list[TaskOffset] | None) -> TaskOffsets | None:
     if offsets is None:
         return None
     _check_count(len(offsets), TASKS_MAX, "task offsets")
-    return {(one.subtopology_id, one.partition): one.offset for one in paced(offsets)}
+    return {(one.subtopology_id, one.partition): one.offset for one in offsets}
 
 
 def _check_count(count: int, most: int, what: str) -> None:
@@ -157,7 +157,7 @@ def _refused(
     services: BrokerServices, context: RequestContext, missing: Sequence[ManagedTopic]
 ) -> list[str]:
     may_create = Permission(services.authorizer, context.session, _CREATE_TOPIC)
-    return [topic.name for topic in paced(missing) if not may_create.covers(topic.name)]
+    return [topic.name for topic in missing if not may_create.covers(topic.name)]
 
 
 async def _create(
@@ -177,7 +177,7 @@ async def _create(
     failure = None
     topics: list[NewTopic] = []
     partitions = 0
-    for topic in paced(missing):
+    for topic in missing:
         partitions += topic.partition_count
         if topics and partitions > CREATED_PARTITIONS_MAX:
             break

@@ -93,7 +93,7 @@ async def _respond(
     except ProtocolError as error:
         return respond([error.code] * len(codes))
     results = iter(committed)
-    return respond([next(results) if code is None else code for code in paced(codes)])
+    return respond([next(results) if code is None else code for code in codes])
 
 
 async def _commit(
@@ -171,7 +171,7 @@ def _response(request: TxnOffsetCommitRequest, codes: list[ErrorCode]) -> TxnOff
                 ],
                 requested.topic_id,
             )
-            for requested in paced(request.topics)
+            for requested in request.topics
         ]
     )
 
@@ -181,7 +181,7 @@ def fail(
 ) -> TxnOffsetCommitResponse:
     """The same error for every partition."""
     return _response(
-        request, [code] * sum(len(requested.partitions) for requested in paced(request.topics))
+        request, [code] * sum(len(requested.partitions) for requested in request.topics)
     )
 
 

@@ -60,7 +60,7 @@ async def handle(
 def _partitions(requested: WritableTxnMarker) -> list[TopicPartition]:
     return [
         (topic.name, index)
-        for topic in paced(requested.topics)
+        for topic in requested.topics
         for index in paced(topic.partition_indexes)
     ]
 
@@ -78,7 +78,7 @@ def _result(
                     for index in paced(topic.partition_indexes)
                 ],
             )
-            for topic in paced(requested.topics)
+            for topic in requested.topics
         ],
     )
 
@@ -89,7 +89,7 @@ def fail(
     """The same error for every partition."""
     return WriteTxnMarkersResponse(
         markers=[
-            _result(requested, dict.fromkeys(paced(_partitions(requested)), code))
+            _result(requested, dict.fromkeys(_partitions(requested), code))
             for requested in paced(request.markers)
         ]
     )

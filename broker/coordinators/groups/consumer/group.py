@@ -97,7 +97,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
     def _note_partitions(self, member_id: str, following: StoredCurrent) -> None:
         """Uses operations on whole sets, since one member may have 100,000 partitions."""
         before, after = _held_by(self.current(member_id)), _held_by(following)
-        gained, lost = after - before, before - after
+        gained, lost = (after - before, before - after) if before and after else (after, before)
         earlier_epochs = self.assigned_since.get(member_id, {}).items()
         since = {epoch: kept for epoch, some in earlier_epochs if (kept := some & after)}
         if gained:

@@ -16,6 +16,7 @@ from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Turn
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced_sorted
 
 
 def decide_heartbeat(
@@ -102,7 +103,7 @@ def _subscriber(before: StoredSubscriber | None, request: ConsumerHeartbeat) -> 
         rack_id=request.rack_id,
         client_id=request.client_id,
         client_host=request.client_host,
-        topics=tuple(sorted(set(request.topics or ()))),
+        topics=tuple(paced_sorted(set(request.topics or ()))),
         rebalance_timeout_ms=request.rebalance_timeout_ms,
         assignor=request.assignor,
         regex=request.regex or "",

@@ -40,7 +40,7 @@ from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Turn
 from controller.expressions import compile_expression
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import paced
+from ottla.core.slicing import paced, paced_sorted
 
 REGEX_LENGTH_MAX: Final = 4_096
 
@@ -187,7 +187,7 @@ def _hash(
     members: Mapping[str, StoredSubscriber], regexes: Mapping[str, StoredRegex], view: TopicsView
 ) -> int:
     """Hash the ids and partition counts of all subscribed topics. The result is never 0."""
-    names = paced(sorted(subscribed_names(members, regexes)))
+    names = paced_sorted(subscribed_names(members, regexes))
     text = ", ".join(repr((name, view.topics[name])) for name in names if name in view.topics)
     return crc32(f"[{text}]".encode()) + 1
 
@@ -231,7 +231,7 @@ def matching_topics(regex: str, names: Iterable[str]) -> tuple[str, ...]:
     look-around. An expression must match the whole name. `.*` includes internal topics.
     """
     pattern = _compile(regex)
-    return tuple(sorted(n for n in paced(names) if pattern.fullmatch(n)))
+    return tuple(paced_sorted(n for n in paced(names) if pattern.fullmatch(n)))
 
 
 @lru_cache(maxsize=256)
