@@ -10,12 +10,12 @@ from typing import Final
 from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
 from broker.mirror.definition import changed_link, described, new_link
-from broker.mirror.failover import LEADERS_MS_MAX, unaborted
-from broker.mirror.reversal import UNFINISHED
-from broker.mirror.runner import check_source
 from broker.mirror.source import Source, SourceError
-from broker.mirror.tails import Tails, sentences
-from broker.mirror.topics import mirroring, new_mirrors
+from broker.mirror.switches.failover import LEADERS_MS_MAX, unaborted
+from broker.mirror.switches.reversal import UNFINISHED
+from broker.mirror.switches.tails import Tails, sentences
+from broker.mirror.syncing.runner import check_source
+from broker.mirror.syncing.topics import mirroring, new_mirrors
 from controller.generated import metadata_pb2 as pb
 from controller.mirror_commands import check_link, delete_link
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState

@@ -9,15 +9,15 @@ from functools import partial
 from typing import Final
 
 from broker.mirror.context import MirrorContext
-from broker.mirror.copier import Copier
-from broker.mirror.late_writes import LateWrites
+from broker.mirror.copying.copier import Copier
 from broker.mirror.links import Links
-from broker.mirror.monitor import Monitor
+from broker.mirror.reporting.monitor import Monitor
+from broker.mirror.reporting.verify import Verifier
 from broker.mirror.reservations import Reservations
-from broker.mirror.runner import Runners
-from broker.mirror.switching import Switching
-from broker.mirror.tails import Tails
-from broker.mirror.verify import Verifier
+from broker.mirror.switches.late_writes import LateWrites
+from broker.mirror.switches.switching import Switching
+from broker.mirror.switches.tails import Tails
+from broker.mirror.syncing.runner import Runners
 from ottla.core.problems import Problem
 
 logger = logging.getLogger(__name__)

@@ -1,4 +1,4 @@
-"""The offsets of mirrored topics, which a link copies from its source (broker/mirror/groups.py).
+"""The offsets of mirrored topics, which a link copies (broker/mirror/syncing/groups.py).
 
 A *period* identifies one stretch of time in which a topic is mirrored. If a client moves an offset
 in that time, the offset is stored with the period, and the link leaves it alone. A reversed link

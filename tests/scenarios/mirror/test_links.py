@@ -118,7 +118,7 @@ def test_a_cluster_without_a_link_imports_nothing_of_the_mirror(pair, monkeypatc
             urllib.request.urlopen(f"http://{side.http_address(1)}/metrics").close()
             assert not files_with("broker.mirror", side.directory)
             admin.create_mirror(LinkRequest(name="old", bootstrap=pair.source.bootstrap))
-            assert files_with("broker.mirror.copier", side.directory)
+            assert files_with("broker.mirror.copying.copier", side.directory)
 
 
 def files_with(text, folder):

@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import count
 from types import SimpleNamespace
 
-from broker.mirror.copier import Copier
+from broker.mirror.copying.copier import Copier
 from broker.mirror.source import SourceError, SourceTopics
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from controller.state import TOPIC, ConfigsChanged, PartitionsChanged

@@ -2,15 +2,15 @@ from __future__ import annotations
 
 import pytest
 
-from broker.mirror.batches import (
+from broker.mirror.copying.batches import (
     PIECE_BATCHES_MAX,
     CannotCopy,
     fill_gap,
     next_piece,
     renumber,
 )
-from broker.mirror.comparison import Comparison, compare
-from broker.mirror.lag import FIRST_PASS_MS, Lag
+from broker.mirror.copying.comparison import Comparison, compare
+from broker.mirror.copying.lag import FIRST_PASS_MS, Lag
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, iter_headers, read_header
 from ottla.record.build import build_batch, empty_batch, pack_batch
@@ -102,7 +102,7 @@ def test_the_fast_path_agrees_with_the_general_one_whichever_byte_is_damaged(mon
     for bit in (1, 128):
         cases += [data[:at] + bytes([one ^ bit]) + data[at + 1 :] for at, one in enumerate(data)]
     fast = [*map(outcome, cases)]
-    monkeypatch.setattr("broker.mirror.batches._add_ordinary", lambda *_: 0)
+    monkeypatch.setattr("broker.mirror.copying.batches._add_ordinary", lambda *_: 0)
     assert fast == [*map(outcome, cases)]
 
 

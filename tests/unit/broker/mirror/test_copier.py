@@ -7,9 +7,9 @@ import random
 
 import pytest
 
-from broker.mirror.batches import renumber
-from broker.mirror.fetcher import BACKLOG_PARTITIONS_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX
-from broker.mirror.partition_copy import PARTITION_BYTES, POLL_MS_MAX, UNCOMMITTED_BYTES_MAX
+from broker.mirror.copying.batches import renumber
+from broker.mirror.copying.fetcher import BACKLOG_PARTITIONS_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX
+from broker.mirror.copying.partition_copy import PARTITION_BYTES, POLL_MS_MAX, UNCOMMITTED_BYTES_MAX
 from controller.mirror_state import MirrorState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch, empty_batch
@@ -377,7 +377,7 @@ async def test_a_backlog_is_fetched_without_the_idle_partitions_which_still_get_
 
 @on_virtual_time
 async def test_steady_traffic_shares_requests_and_a_backlog_does_not_wait(monkeypatch):
-    monkeypatch.setattr("broker.mirror.fetcher.STEADY_INTERVAL_MS", 1_000)
+    monkeypatch.setattr("broker.mirror.copying.fetcher.STEADY_INTERVAL_MS", 1_000)
     log = log_of(20)
     async with mirroring(log) as target:
         target.source.bytes_max = 1

@@ -10,12 +10,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from broker.coordinators.groups.mirrored_offsets import OffsetCopy
-from broker.mirror import clients, runner
-from broker.mirror.groups import REPEAT_MS
-from broker.mirror.monitor import Monitor
+from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.source import SourceTopics
-from broker.mirror.source_groups import SourceGroups
-from broker.mirror.topics import SourceSettings, TopicSync
+from broker.mirror.syncing import clients, runner
+from broker.mirror.syncing.groups import REPEAT_MS
+from broker.mirror.syncing.source_groups import SourceGroups
+from broker.mirror.syncing.topics import SourceSettings, TopicSync
 from controller.state import TOPIC
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError

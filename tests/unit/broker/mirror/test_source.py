@@ -13,11 +13,11 @@ from types import SimpleNamespace
 import pytest
 
 from broker.coordinators.groups.mirrored_offsets import OffsetCopy
-from broker.mirror import groups
-from broker.mirror.clients import ACTIVE_MS_MAX, Movements, find_clients
 from broker.mirror.source import Source, SourceError
-from broker.mirror.source_groups import read_groups
-from broker.mirror.topics import read_settings, unreadable
+from broker.mirror.syncing import groups
+from broker.mirror.syncing.clients import ACTIVE_MS_MAX, Movements, find_clients
+from broker.mirror.syncing.source_groups import read_groups
+from broker.mirror.syncing.topics import read_settings, unreadable
 from controller.mirror_state import MirrorLink, MirrorSecurity
 from ottla.client import network
 from ottla.client.group_admin import committed_offsets

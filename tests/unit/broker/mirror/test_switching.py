@@ -8,15 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.mirror import reversal, switching
 from broker.mirror.admin import MirrorAdmin, NewMirror
 from broker.mirror.calls import AdminCall
-from broker.mirror.clients import find_clients
 from broker.mirror.context import MirrorContext
-from broker.mirror.late_writes import LateWrites, late_records, read_promotion
 from broker.mirror.links import Links
 from broker.mirror.source import SourceError
-from broker.mirror.tails import Tails
+from broker.mirror.switches import reversal, switching
+from broker.mirror.switches.late_writes import LateWrites, late_records, read_promotion
+from broker.mirror.switches.tails import Tails
+from broker.mirror.syncing.clients import find_clients
 from controller.commands import apply
 from controller.mirror_state import MirroredTopicRemoved, MirrorLinkRemoved, MirrorState
 from controller.state import FeatureChanged

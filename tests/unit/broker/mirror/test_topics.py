@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from broker.archive.notes import Notes
-from broker.mirror.topics import SourceSettings, is_recreated, new_mirror
+from broker.mirror.syncing.topics import SourceSettings, is_recreated, new_mirror
 from controller.mirror_state import MirroredTopic
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.topic_configs import effective_topic_configs, topic_configs_fault

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final, NamedTuple, TypeAlias
 
-from broker.mirror.batches import CannotCopy
-from broker.mirror.comparison import Comparison
+from broker.mirror.copying.batches import CannotCopy
+from broker.mirror.copying.comparison import Comparison
 
 TRUNCATED_AFTER_MS: Final = 3_000
 """For so long the source may refuse the copy's end offset. A replaced leader does so briefly."""

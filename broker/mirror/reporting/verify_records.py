@@ -8,9 +8,9 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.batches import fill_gap
-from broker.mirror.comparison import compare
-from broker.mirror.partition_copy import read_local
+from broker.mirror.copying.batches import fill_gap
+from broker.mirror.copying.comparison import compare
+from broker.mirror.copying.partition_copy import read_local
 from ottla.client.errors import check_code
 from ottla.client.fetcher import fetch_request
 from ottla.client.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject

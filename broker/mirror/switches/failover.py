@@ -13,11 +13,19 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.late_writes import read_logs
 from broker.mirror.source import Source, SourceError
-from broker.mirror.switch_state import NOTE, cause_of, chosen, in_state, note_of, noted, store
-from broker.mirror.tails import PRODUCERS_MAX, Faults, Tail, Tails, sentences, uncommitted
-from broker.mirror.topics import local_defaults
+from broker.mirror.switches.late_writes import read_logs
+from broker.mirror.switches.switch_state import (
+    NOTE,
+    cause_of,
+    chosen,
+    in_state,
+    note_of,
+    noted,
+    store,
+)
+from broker.mirror.switches.tails import PRODUCERS_MAX, Faults, Tail, Tails, sentences, uncommitted
+from broker.mirror.syncing.topics import local_defaults
 from controller.mirror_state import MirroredTopic, MirrorState
 from controller.state import TOPIC
 from ottla.client.leaders import TopicPartition

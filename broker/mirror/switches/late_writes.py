@@ -15,8 +15,8 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
-from broker.mirror.switch_state import chosen, promoted
-from broker.mirror.topics import is_selected
+from broker.mirror.switches.switch_state import chosen, promoted
+from broker.mirror.syncing.topics import is_selected
 from controller.mirror_state import MirrorLink
 from ottla.client import mirror
 from ottla.client.cluster import Cluster

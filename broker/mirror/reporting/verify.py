@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.archive.notes import Notes, listed
 from broker.coordinators.groups.requests import FetchRequest as OffsetsRequest
-from broker.mirror import topics
-from broker.mirror.monitor import no_such_topic
+from broker.mirror.reporting.monitor import no_such_topic
+from broker.mirror.reporting.verify_records import compare_records
 from broker.mirror.source import Source, SourceError
-from broker.mirror.source_groups import note_hidden_groups, read_groups
-from broker.mirror.verify_records import compare_records
+from broker.mirror.syncing import topics
+from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.state import TOPIC
 from ottla.client.leaders import TopicPartition

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from broker.mirror import status
 from broker.mirror.definition import described
+from broker.mirror.reporting import status
 from ottla.core.backup import from_json
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -20,9 +20,9 @@ from ottla.core.slicing import paced, run_coroutine
 if TYPE_CHECKING:
     from broker.mirror.calls import AdminCall
     from broker.mirror.context import MirrorContext
-    from broker.mirror.copier import Copier
-    from broker.mirror.late_writes import LateWrites
-    from broker.mirror.runner import Runners
+    from broker.mirror.copying.copier import Copier
+    from broker.mirror.switches.late_writes import LateWrites
+    from broker.mirror.syncing.runner import Runners
 
 INTERVAL_MS: Final = 3_000
 LEADER_MS_MAX: Final = 3_000

@@ -12,8 +12,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.control.commands import ask
-from broker.mirror.partition_copy import MISSED_DELETIONS, CopyReport, PartitionCopy
-from broker.mirror.routing import Router
+from broker.mirror.copying.partition_copy import MISSED_DELETIONS, CopyReport, PartitionCopy
+from broker.mirror.copying.routing import Router
 from broker.mirror.source import Source
 from broker.replication.leader.record_deletion import advance_start, needs_floor
 from broker.replication.throttle import UNLIMITED

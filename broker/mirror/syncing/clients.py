@@ -13,7 +13,7 @@ from collections.abc import Collection, Hashable, Iterator, Mapping
 from typing import Final, Generic, TypeVar
 
 from broker.mirror.source import SourceError, read_topics
-from broker.mirror.source_groups import list_groups
+from broker.mirror.syncing.source_groups import list_groups
 from ottla.client.cluster import Cluster
 from ottla.client.connection import Connection
 from ottla.client.coordinator import GroupCoordinatorLink

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from broker.mirror.cursor import Span
-from broker.mirror.partition_copy import COMPARED_BYTES, POLL_MS_MAX, Fetched, PartitionCopy
+from broker.mirror.copying.cursor import Span
+from broker.mirror.copying.partition_copy import COMPARED_BYTES, POLL_MS_MAX, Fetched, PartitionCopy
 from broker.mirror.source import Source, SourceError, lacks_right
 from broker.replication.throttle import UNLIMITED, Throttle
 from ottla.client.errors import ConnectionLostError, check_code, protocol_error, sentence

@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.archive.notes import Notes, listed
-from broker.mirror.clients import Movements, find_clients
-from broker.mirror.groups import CopiedGroups, GroupCopier
-from broker.mirror.rights import sync_rights
 from broker.mirror.source import Source, SourceError, lacks_right, read_topics
-from broker.mirror.source_groups import note_hidden_groups, read_groups
-from broker.mirror.topics import TopicPlan, TopicSync, mirroring, unreadable
+from broker.mirror.syncing.clients import Movements, find_clients
+from broker.mirror.syncing.groups import CopiedGroups, GroupCopier
+from broker.mirror.syncing.rights import sync_rights
+from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
+from broker.mirror.syncing.topics import TopicPlan, TopicSync, mirroring, unreadable
 from controller.mirror_state import MirrorLink
 from ottla.client.cluster import Cluster
 from ottla.client.errors import ConnectionLostError, sentence

@@ -8,14 +8,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.cursor import COPY_ANEW
-from broker.mirror.fetcher import Fetcher, LinkLimits, Route, source_problem
+from broker.mirror.copying.cursor import COPY_ANEW
+from broker.mirror.copying.fetcher import Fetcher, LinkLimits, Route, source_problem
 from broker.mirror.source import Source, SourceError, SourceTopics
 from ottla.core.errors import ErrorCode
 from ottla.core.slicing import for_each
 
 if TYPE_CHECKING:
-    from broker.mirror.partition_copy import PartitionCopy
+    from broker.mirror.copying.partition_copy import PartitionCopy
     from ottla.core.clock import Clock
 
 REFRESH_MS_MIN: Final = 250

@@ -20,12 +20,12 @@ from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import listed
 from broker.mirror.definition import changed_link, new_link
-from broker.mirror.failover import LEADERS_MS_MAX, unaborted
-from broker.mirror.late_writes import read_promotion
 from broker.mirror.source import Source, SourceError, lacks_right
-from broker.mirror.switch_state import Refused, cause_of, chosen, in_state, refuse, store
-from broker.mirror.tails import Tail, Tails, sentences, uncommitted
-from broker.mirror.topics import is_selected, new_mirrors, read_settings
+from broker.mirror.switches.failover import LEADERS_MS_MAX, unaborted
+from broker.mirror.switches.late_writes import read_promotion
+from broker.mirror.switches.switch_state import Refused, cause_of, chosen, in_state, refuse, store
+from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted
+from broker.mirror.syncing.topics import is_selected, new_mirrors, read_settings
 from controller.mirror_commands import check_link
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from controller.state import INTERNAL_TOPICS, ClusterState

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 from broker.mirror.source import Source
-from broker.mirror.source_groups import SourceGroups, read_groups
-from broker.mirror.topics import is_recreated, mirroring
+from broker.mirror.syncing.source_groups import SourceGroups, read_groups
+from broker.mirror.syncing.topics import is_recreated, mirroring
 from broker.replication.remote_ends import PARTITIONS_MAX
 from broker.shares.state.interfaces import ShareKey, ShareState
 from controller.mirror_state import MirroredTopic, MirrorLink

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from broker.archive.notes import listed
 from broker.mirror.source import Source, SourceTopics
-from broker.mirror.source_groups import SourceGroups, read_groups
+from broker.mirror.syncing.source_groups import SourceGroups, read_groups
 from controller.mirror_state import MirrorLink
 from ottla.client.leaders import TopicPartition
 from ottla.client.model import IsolationLevel

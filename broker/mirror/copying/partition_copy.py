@@ -8,10 +8,19 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.batches import CannotCopy, Piece, fill_gap, first_offset, next_piece
-from broker.mirror.comparison import Comparison, compare
-from broker.mirror.cursor import COPY_ANEW, Action, Append, Compare, Cursor, FillGap, Span, Wait
-from broker.mirror.lag import Lag
+from broker.mirror.copying.batches import CannotCopy, Piece, fill_gap, first_offset, next_piece
+from broker.mirror.copying.comparison import Comparison, compare
+from broker.mirror.copying.cursor import (
+    COPY_ANEW,
+    Action,
+    Append,
+    Compare,
+    Cursor,
+    FillGap,
+    Span,
+    Wait,
+)
+from broker.mirror.copying.lag import Lag
 from broker.replication.leader.copied_batches import append_copied, begin_at
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition

@@ -16,13 +16,20 @@ from typing import TYPE_CHECKING, Any, Final
 
 from broker.mirror.calls import AdminCall
 from broker.mirror.definition import described
-from broker.mirror.failover import LEADERS_MS_MAX, Failover
-from broker.mirror.promotion import Promotion, undo
-from broker.mirror.reversal import Reversal, requested_link
-from broker.mirror.rights import denied_to_all
 from broker.mirror.source import Source, SourceError
-from broker.mirror.switch_state import CATCH_UP_MS, Refused, chosen, in_state, promoted, refuse
-from broker.mirror.tails import Tails, sentences, unwritable
+from broker.mirror.switches.failover import LEADERS_MS_MAX, Failover
+from broker.mirror.switches.promotion import Promotion, undo
+from broker.mirror.switches.reversal import Reversal, requested_link
+from broker.mirror.switches.switch_state import (
+    CATCH_UP_MS,
+    Refused,
+    chosen,
+    in_state,
+    promoted,
+    refuse,
+)
+from broker.mirror.switches.tails import Tails, sentences, unwritable
+from broker.mirror.syncing.rights import denied_to_all
 from controller.mirror_state import MirrorState
 from ottla.core.backup import from_json
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -39,9 +46,9 @@ from ottla.core.slicing import Work, run_coroutine
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
-    from broker.mirror.copier import Copier
-    from broker.mirror.late_writes import LateWrites
-    from broker.mirror.runner import Runners
+    from broker.mirror.copying.copier import Copier
+    from broker.mirror.switches.late_writes import LateWrites
+    from broker.mirror.syncing.runner import Runners
 
 logger = logging.getLogger(__name__)
 

@@ -18,12 +18,27 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import listed
-from broker.mirror.clients import find_clients
 from broker.mirror.source import Source, SourceError
-from broker.mirror.standstill import Sample, consumers, grown, has_read_all, movements, sample
-from broker.mirror.switch_state import NOTE, Refused, chosen, in_state, noted, refuse, store
-from broker.mirror.tails import Tail, Tails, sentences, uncommitted, unwritable
-from broker.mirror.topics import is_recreated, is_selected
+from broker.mirror.switches.standstill import (
+    Sample,
+    consumers,
+    grown,
+    has_read_all,
+    movements,
+    sample,
+)
+from broker.mirror.switches.switch_state import (
+    NOTE,
+    Refused,
+    chosen,
+    in_state,
+    noted,
+    refuse,
+    store,
+)
+from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted, unwritable
+from broker.mirror.syncing.clients import find_clients
+from broker.mirror.syncing.topics import is_recreated, is_selected
 from controller.mirror_state import MirroredTopic, MirrorState
 from ottla.client.errors import sentence
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -33,7 +48,7 @@ from ottla.core.problems import named
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
-    from broker.mirror.runner import LinkRunner
+    from broker.mirror.syncing.runner import LinkRunner
 
 QUIET_MS: Final = 1_500
 """Longer than the pause of a client that writes or commits once a second."""

@@ -15,7 +15,7 @@ from ottla.core.units import time_text
 
 if TYPE_CHECKING:
     from broker.mirror.calls import AdminCall
-    from broker.mirror.partition_copy import CopyReport
+    from broker.mirror.copying.partition_copy import CopyReport
 
 CONTACT_AGE_MS_MAX: Final = 10_000
 LAG_MS_HIGH: Final = 60_000

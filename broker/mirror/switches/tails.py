@@ -26,8 +26,8 @@ from storage.producers import DERIVED_ID_MIN, MIRRORED_ID_MIN
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
-    from broker.mirror.copier import Copier
-    from broker.mirror.partition_copy import CopyReport
+    from broker.mirror.copying.copier import Copier
+    from broker.mirror.copying.partition_copy import CopyReport
     from broker.replication.partition import Partition
 
 PRODUCERS_MAX: Final = 20

@@ -1,0 +1,1 @@
+"""The leader of each mirrored partition copies its records from the source."""

@@ -1,0 +1,1 @@
+"""The status of a link, and the comparison of both clusters."""

@@ -1,0 +1,1 @@
+"""Promotion, failover and reversal, which change the cluster that accepts writes."""

@@ -1,0 +1,1 @@
+"""The runner of a link copies topics, settings, rights and the offsets of groups."""
