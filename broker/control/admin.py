@@ -57,7 +57,8 @@ class TopicAdmin:
         self, topics: Sequence[NewTopic], *, validate_only: bool, timeout_ms: int
     ) -> list[TopicResult]:
         settled: list[TopicResult] = []
-        messages: list[pb.NewTopic] = []
+        command = pb.Command(create_topics=pb.CreateTopics(validate_only=validate_only))
+        messages = command.create_topics.topics  # in place: a constructor copies all in one step
         for topic in paced(topics):
             try:
                 if topic.undelete is None:
@@ -72,9 +73,6 @@ class TopicAdmin:
                 settled.append(_failure(topic.name, error.code, error.message))
         if not messages:
             return settled
-        command = pb.Command(
-            create_topics=pb.CreateTopics(topics=messages, validate_only=validate_only)
-        )
         outcome = await self._execute(command, timeout_ms, changes=not validate_only)
         own = {message.name: dict(message.configs) for message in paced(messages)}
         return settled + [
@@ -179,21 +177,14 @@ class TopicAdmin:
     async def create_partitions(
         self, topics: Sequence[NewPartitions], *, validate_only: bool, timeout_ms: int
     ) -> list[TopicResult]:
-        messages = [
-            pb.NewPartitions(
-                name=topic.name,
-                count=topic.count,
-                assignments=[
-                    pb.ReplicaAssignment(replicas=replicas)
-                    for replicas in paced(topic.assignments or ())
-                ],
-                assigned=topic.assignments is not None,
+        command = pb.Command(create_partitions=pb.CreatePartitions(validate_only=validate_only))
+        messages = command.create_partitions.topics
+        for new in topics:
+            message = messages.add(
+                name=new.name, count=new.count, assigned=new.assignments is not None
             )
-            for topic in topics
-        ]
-        command = pb.Command(
-            create_partitions=pb.CreatePartitions(topics=messages, validate_only=validate_only)
-        )
+            for replicas in paced(new.assignments or ()):
+                message.assignments.add(replicas=replicas)
         outcome = await self._execute(command, timeout_ms, changes=not validate_only)
         if outcome.repeated:
             for wanted, result in zip(messages, outcome.result.topics, strict=True):
@@ -240,7 +231,7 @@ def _new_topic_message(topic: NewTopic, topic_id: Uuid) -> pb.NewTopic:
             ErrorCode.INVALID_CONFIG,
             f"{shown(missing[0])} has no value (null): give it one, or leave the setting out",
         )
-    given = {name: value for name, value in topic.configs.items() if value is not None}
+    given = {name: value for name, value in paced(topic.configs.items()) if value is not None}
     check_values(given)  # first, since a long value takes long to parse
     configs = canonical_topic_configs(given)
     assignments = topic.assignments or {}
@@ -250,17 +241,16 @@ def _new_topic_message(topic: NewTopic, topic_id: Uuid) -> pb.NewTopic:
             f"the assignment has the partitions {shown(str(sorted(assignments)))}: number them "
             "from 0 without gaps",
         )
-    return pb.NewTopic(
+    message = pb.NewTopic(
         name=topic.name,
         partition_count=topic.partition_count,
         replication_factor=topic.replication_factor,
-        assignments=[
-            pb.ReplicaAssignment(replicas=assignments[index])
-            for index in paced(range(len(assignments)))
-        ],
         configs=configs,
         topic_id=topic_id,
     )
+    for index in paced(range(len(assignments))):
+        message.assignments.add(replicas=assignments[index])
+    return message
 
 
 def _by_name(name: str) -> pb.TopicName:

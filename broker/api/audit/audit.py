@@ -413,7 +413,7 @@ class Audit:
             )
             kind = None if resource is None else resource.name
             self._note(_entry(context, operation, kind, name, code))
-        self._note_loss(sum(1 for _ in left))
+        self._note_loss(sum(1 for _ in paced(left)))
 
 
 def _listen(

@@ -164,7 +164,7 @@ def _removes_members(request: Any) -> bool:
 
 def _quota_name(part: Any) -> str:
     """``user=alice,client-id=billing``. The name of a default is empty."""
-    return ",".join(f"{one.entity_type}={one.entity_name or ''}" for one in part.entity)
+    return ",".join(f"{one.entity_type}={one.entity_name or ''}" for one in paced(part.entity))
 
 
 def _config_type(part: Any) -> str:

@@ -76,7 +76,7 @@ def split(part: Any, found: Sequence[Leaf]) -> Iterator[tuple[int, Any, tuple[Pl
     A copy has at most `ITEMS_MAX` leaves, so that its summary is complete.
     """
     by_error: defaultdict[int, list[Leaf]] = defaultdict(list)
-    for leaf in found:
+    for leaf in paced(found):
         by_error[leaf.error].append(leaf)
     for error, equal in by_error.items():
         for start in range(0, len(equal), ITEMS_MAX):

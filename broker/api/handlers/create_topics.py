@@ -123,7 +123,7 @@ def _new_topic(topic: CreatableTopic) -> NewTopic:
                 ErrorCode.INVALID_REQUEST,
                 "give either an assignment of replicas, or numbers of partitions and replicas",
             )
-        assignments = {a.partition_index: tuple(a.broker_ids) for a in topic.assignments}
+        assignments = {a.partition_index: tuple(a.broker_ids) for a in paced(topic.assignments)}
         if len(assignments) != len(topic.assignments):
             raise ProtocolError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT, "the assignment names a partition twice"

@@ -60,7 +60,7 @@ async def handle(
 def _names(request: ElectLeadersRequest) -> list[tuple[str, int]] | None:
     if request.topic_partitions is None:
         return None
-    return [(topic.topic, i) for topic in request.topic_partitions for i in topic.partitions]
+    return [(topic.topic, i) for topic in request.topic_partitions for i in paced(topic.partitions)]
 
 
 def fail(
