@@ -8,8 +8,16 @@ from typing import TypeVar
 TopicT = TypeVar("TopicT", str, bytes)
 
 
+class GroupedPartitions(frozenset[tuple[TopicT, int]]):
+    """A set that carries its result of `by_topic`."""
+
+    topics: list[tuple[TopicT, list[int]]]
+
+
 def by_topic(partitions: Iterable[tuple[TopicT, int]]) -> list[tuple[TopicT, list[int]]]:
     """Return (topic, partitions) for each topic, both sorted. A topic is a name or an id."""
+    if isinstance(partitions, GroupedPartitions):
+        return partitions.topics
     topics: dict[TopicT, list[int]] = {}
     for topic, index in partitions:
         topics.setdefault(topic, []).append(index)
