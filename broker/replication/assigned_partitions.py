@@ -42,32 +42,28 @@ logger = logging.getLogger(__name__)
 OPEN_WAIT_MS_MAX = 1_000
 
 COORDINATOR_ROLL_BYTES: Final = 2 << 20
-"""Coordinator logs roll early: a new coordinator reads its whole log, and compaction skips the
-active segment."""
+"""The segment size of coordinator logs. Small segments shorten a failover, because a new
+coordinator reads the whole log and the active segment is never compacted."""
 
 REPLICAS_PER_FREEZE: Final = 100
-"""Garbage collection is frozen after this many new replicas, of about 50 objects each."""
+"""`gc.freeze` runs after this many new replicas, to keep garbage collections short."""
 UPDATES_PER_REMOVAL: Final = 10
-"""Removing one replica costs as much as this many updates."""
+"""A replica's removal counts as this many updates towards `updates_per_turn_max`."""
 NOTES_PER_STEP: Final = 2_000
 NOTES_PER_CONFIGURING: Final = 5
-"""Configuring one partition costs as much as queueing this many."""
+"""Applying settings to a partition takes about as long as queueing this many partitions."""
 
 
 class AssignedPartitions:
-    """Keeps this broker's replicas in line with the cluster metadata.
+    """Creates, updates and removes this broker's replicas as the cluster metadata changes.
 
-    A partition never applies new settings before its new leader and ISR. Otherwise a replaced
-    leader could commit alone under a lower min.insync.replicas.
+    A replica always applies a new leader and ISR before new topic settings. Otherwise a replaced
+    leader could see a lowered min.insync.replicas first, and commit records alone.
 
-    A new partition applies the current metadata once a thread has opened its log (replica_logs.py).
-    The log of a moved or permanently deleted partition is removed. folder_cleanup.py handles all
-    other folders.
+    A large metadata delta is spread over several turns of the event loop, so some replicas see it
+    late. A new replica applies the current metadata once its log is open (logs/replica_logs.py).
 
-    A small metadata delta is applied at once. A large one, such as the fencing of a broker, is
-    spread over turns of the event loop. To a waiting partition, this looks like late metadata.
-
-    Partitions report to `host`. `replicas_changed` is set after each attempt to open a log.
+    The event `replicas_changed` is set after each attempt to open a log.
     """
 
     def __init__(
@@ -88,7 +84,8 @@ class AssignedPartitions:
         self.opened = asyncio.Event()
         """Set once this broker is registered and has opened its logs, so that it can lead."""
         self.must_wait: Callable[[Replica, PartitionMetadata], bool] = lambda *_: False
-        """Called before a replica applies metadata. True suspends the replica until `resume`."""
+        """Called before a replica applies metadata. If it returns True, the replica serves no
+        requests until `resume`."""
         self._logs = log_manager
         self._metadata = metadata
         self._controller = controller
@@ -98,14 +95,14 @@ class AssignedPartitions:
         self._replicas_changed = replicas_changed
         self._brokers: dict[int, BrokerView] = {}
         self._changed: dict[PartitionKey, None] = {}
-        """Partitions that have yet to apply their own metadata."""
+        """Partitions whose changed metadata is not applied yet."""
         self._with_old_brokers: dict[PartitionKey, None] = {}
-        """Partitions that have yet to apply `_brokers`."""
+        """Partitions that have not seen the latest `_brokers` yet."""
         self._is_behind = asyncio.Event()
         self._is_settled = asyncio.Event()
         self._is_settled.set()
         self._is_noting = False
-        """True while `on_delta` is still working through a delta."""
+        """True while `on_delta` is in progress."""
         self._log_configs: dict[Uuid, LogConfig] = {}
         self._long_lived = LongLived(REPLICAS_PER_FREEZE)
         self._cleanup = FolderCleanup(settings.node_id, metadata, log_manager.unused)
@@ -119,14 +116,14 @@ class AssignedPartitions:
     # ---- metadata
 
     def on_delta(self, delta: MetadataDelta) -> Steps[None]:
-        """Apply a metadata delta in steps. `run` finishes a large one."""
+        """Apply a metadata delta. If it changes many partitions, `run` updates the rest later."""
         state = self._metadata.state
         self._is_noting = True
         if delta.configs or delta.snapshot:
             self._log_configs.clear()
         if delta.brokers or delta.snapshot:
             self._apply_brokers()
-        if delta.is_name_reused:  # no record for the new topic may reach the old one
+        if delta.is_name_reused:  # without a pause, or the old topic could get new records
             finish(self._note_deleted())
         elif delta.deleted or delta.purged or delta.snapshot:
             yield from self._note_deleted()
@@ -141,13 +138,12 @@ class AssignedPartitions:
         self._note_opened()
 
     def apply_all(self) -> None:
-        """Apply all metadata at the start."""
         topics = self._metadata.state.topics.values()
         partitions = [info for topic in topics for info in topic.partitions]
         finish(self.on_delta(MetadataDelta(partitions=partitions, snapshot=True)))
 
     async def run(self) -> None:
-        """Apply the rest of large deltas, until cancelled."""
+        """Update the partitions that `on_delta` has left queued, until cancelled."""
         while True:
             await self._is_behind.wait()
             self._update_some()
@@ -195,7 +191,6 @@ class AssignedPartitions:
         self._is_behind.clear()
 
     def _update(self, key: PartitionKey) -> None:
-        """Apply the partition's pending metadata changes, if any."""
         partition = self.partitions.get(key)
         if key in self._with_old_brokers:
             del self._with_old_brokers[key]
@@ -208,7 +203,7 @@ class AssignedPartitions:
         if partition is not None:
             if topic is not None and self.by_name.get((topic.name, index)) is partition:
                 self._apply_partition(partition, topic.partitions[index])
-                self._configure(partition, topic)  # a new ISR never counts under old settings
+                self._configure(partition, topic)  # a new ISR needs the current min.insync.replicas
                 return
             self._remove(key)  # a topic that was undeleted meanwhile opens its log again
         if topic is None:
@@ -240,7 +235,7 @@ class AssignedPartitions:
         self.replica_logs.on_metadata(partition.topic, info)
 
     def resume(self, replica: Replica) -> None:
-        """Apply the replica's metadata again, once `must_wait` returns False for it."""
+        """Let a suspended replica serve again, unless `must_wait` still returns True."""
         partition = self.partitions.get((replica.topic_id, replica.index))
         if partition is not None and partition is replica and partition.metadata is not None:
             self._apply_partition(partition, partition.metadata)
@@ -279,7 +274,7 @@ class AssignedPartitions:
             partition.set_min_insync_replicas(min_insync)
 
     def _route(self, partition: Partition) -> None:
-        """Follow the leader of the current epoch, if there is one and it is another broker."""
+        """Start replicating from the leader if this replica is an active follower, else stop."""
         if partition.machine.role is Role.FOLLOWER and not partition.machine.is_suspended:
             self._streams.follow(partition)
         else:
@@ -288,8 +283,7 @@ class AssignedPartitions:
     # ---- logs (ReplicaHost)
 
     def log_config(self, topic: TopicMetadata) -> LogConfig:
-        """Precedence: the topic's own settings, the run-time settings of brokers, this node's
-        defaults."""
+        """The topic's settings override dynamic broker settings, which override static ones."""
         if (known := self._log_configs.get(topic.topic_id)) is not None:
             return known
         state = self._metadata.state
@@ -298,7 +292,7 @@ class AssignedPartitions:
         config = LogConfig.from_topic_configs({**self._settings.topic_defaults, **dynamic, **own})
         if topic.internal and config.compacts:
             config = replace(config, roll_bytes=COORDINATOR_ROLL_BYTES)
-        if state.is_mirrored(topic.topic_id):  # its start follows the source's
+        if state.is_mirrored(topic.topic_id):  # the source topic's retention applies instead
             config = replace(config, is_mirrored=True, retention_ms=None, retention_bytes=None)
         self._log_configs[topic.topic_id] = config
         return config
@@ -317,7 +311,7 @@ class AssignedPartitions:
         return self._metadata.state.topics.get(key[0])
 
     def take_up(self, topic: TopicMetadata, index: int, log: Log | None) -> None:
-        if log is not None and log.topic != topic.name:  # undeleted while it was opened
+        if log is not None and log.topic != topic.name:  # undeleted under another name meanwhile
             self.drop_log((topic.topic_id, index))
             self._changed[topic.topic_id, index] = None
             self._is_behind.set()
@@ -378,9 +372,9 @@ class AssignedPartitions:
                 await self._is_settled.wait()
 
     def _note_deleted(self) -> Steps[None]:
-        """Queue the partitions of deleted topics for removal, and drop them from `by_name`.
+        """Queue the replicas of deleted topics for removal.
 
-        They release their folders before a new topic of the same name opens its logs.
+        They must release their folders before a new topic of the same name opens its logs.
         """
         topics = self._metadata.state.topics
 

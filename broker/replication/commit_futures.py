@@ -12,7 +12,10 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 
 class Waiter(Protocol):
-    """Is called once, when a wait ends. It must not append or raise: the replica is mid-update."""
+    """The callbacks of a waiting request. Only one of them is called, once.
+
+    They run in the middle of a replica's update, so they must not append or raise.
+    """
 
     def finish(self, result: None) -> None: ...
     def fail(self, error: ProtocolError) -> None: ...
@@ -33,7 +36,7 @@ class _Wait(DirectFuture[None]):
 
 
 class CommitFutures:
-    """Maps each waiter id of the state machine to its future or callback."""
+    """Completes a request's future or callback when PartitionMachine ends the request's wait."""
 
     __slots__ = ("_futures", "_loop", "_machine")
 
@@ -46,17 +49,15 @@ class CommitFutures:
         return len(self._futures)
 
     def wait(self, next_offset: int, leader_epoch: int) -> asyncio.Future[None]:
-        """Return a future that completes when the high watermark reaches `next_offset`."""
         return self._future(self._machine.wait, next_offset, leader_epoch)
 
     def dropped(self) -> asyncio.Future[None]:
-        """A failed future, for batches that the log has dropped already."""
+        """Return a failed future, for a batch that was discarded because the disk is full."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         future.set_exception(ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk is full"))
         return future
 
     def wait_deleted(self, before_offset: int, leader_epoch: int) -> asyncio.Future[None]:
-        """Return a future that completes when the low watermark reaches `before_offset`."""
         return self._future(self._machine.wait_deleted, before_offset, leader_epoch)
 
     def _future(
@@ -78,7 +79,10 @@ class CommitFutures:
         return future
 
     def notify(self, waiter: Waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
-        """Call `waiter` once all below `next_offset` is written (acks=1) or committed."""
+        """Call `waiter` once the records below `next_offset` are committed.
+
+        With acks=1, they only have to be written to the leader's log.
+        """
         try:
             if acks == 1:
                 number = self._machine.wait_written(next_offset, leader_epoch)

@@ -1,20 +1,23 @@
-"""Ensures that no replica misses a *deletion*: a tombstone or a transaction marker.
+"""Keeps compaction from removing a tombstone or transaction marker that a replica still needs.
 
-**Waiting.** Each follower reports how far it has compacted, and the leader sends the minimum to
-all. No replica removes a deletion above it (storage/compaction/deletions.py). A replica that has
-not reported to this leader counts as 0. A replica can also ask the others to compact up to an
-offset, whatever their dirty ratio.
+Both are called *deletions* here (storage/compaction/deletions.py).
 
-**The time limit.** A deletion that expired `wait_ms_max` ago is removed anyway, unless a follower
-is still copying the log: a slow copy would otherwise keep restarting.
+**Waiting.** Each follower reports how far it has compacted; until then it counts as offset 0. The
+leader sends the minimum to all replicas, and none removes a deletion above that offset. A replica
+can also ask the others to compact up to an offset, whatever their dirty ratio.
 
-**Outdated logs.** Waiting only avoids copies; safety does not depend on it. On subscribing, a
-follower learns below which offset the leader has removed deletions. A log that ends below it is
-outdated and is copied again, unless it is an unfinished copy of the leader's current log. An
-outdated log ends below the high watermark, so it cannot join the ISR. It may have the only intact
-copy of a batch, so it is kept until the leader has checked its own log.
+**The time limit.** A deletion that expired `wait_ms_max` ago is removed without waiting, unless
+that would force a follower to restart its copy of the log.
 
-Below metadata.version 28 nothing is sent. Deletions then stay while a replica is outside the ISR.
+**Outdated logs.** Waiting only saves copying; the following check keeps replicas consistent. A
+subscribing follower learns below which offset the leader has removed deletions. If the follower's
+log ends below that offset, it is *outdated* and is copied again. An unfinished copy of the leader's
+current log is exempt. An outdated log cannot join the ISR, since it ends below the high watermark.
+It may have the only intact copy of a batch, so it is kept until the leader has checked its own log
+for damage.
+
+Below metadata.version 28 there are no reports, and deletions stay while any replica is outside the
+ISR.
 """
 
 from __future__ import annotations
@@ -36,11 +39,11 @@ if TYPE_CHECKING:
     from storage.log import Log
 
 INTERRUPTION_MS_MAX: Final = 600_000
-"""How long a follower still counts as copying after its subscription ends."""
+"""A follower that disconnects while copying a log still delays tombstone removal for this long."""
 
 
 class Report(NamedTuple):
-    """A replica has compacted below `clean_offset`, and needs all to reach `wanted_offset`."""
+    """How far a replica has compacted, and how far it asks the other replicas to compact."""
 
     clean_offset: int = 0
     wanted_offset: int = 0
@@ -67,7 +70,10 @@ def is_outdated(log_end_offset: int, own: Removed, source: Removed) -> bool:
 
 
 def continue_from(log: Log, source: Removed) -> bool:
-    """Prepare a follower's log for the batches of `source`. False if the log is outdated."""
+    """Prepare a follower's log for replication, or return False if it must be copied again.
+
+    `source` describes which tombstones and markers the leader has removed.
+    """
     deletions = log.deletions
     if log.log_end_offset >= source.end_offset:
         deletions.note_complete_from(log.log_end_offset)
@@ -80,7 +86,11 @@ def continue_from(log: Log, source: Removed) -> bool:
 
 @dataclass(slots=True)
 class CompactionContext:
-    """Compaction state shared by a broker's replicas. `outdated_count` counts replaced logs."""
+    """What all replicas of a broker share to coordinate compaction.
+
+    `outdated_count` counts the logs that were copied again because they may have missed tombstones
+    or markers.
+    """
 
     metadata: MetadataCache
     clock: Clock
@@ -141,7 +151,7 @@ class ReplicaCompaction:
         self._feed = feed
         self._context = context
         self._copying: dict[int, tuple[int, int]] = {}
-        """(position, wall time) of the followers that were last seen outside the ISR."""
+        """For each follower that is catching up: (next offset to send, when it was last seen)."""
         self.on_new_epoch()
 
     def on_new_epoch(self) -> None:
@@ -156,7 +166,7 @@ class ReplicaCompaction:
         self._reports[follower_id] = report
 
     def on_limits(self, limits: Limits, send: Callable[[Report], None]) -> None:
-        """Store the leader's compaction limits. `send` reports this follower's progress back."""
+        """Store how far the leader lets this follower compact. `send` reports progress back."""
         self._limits, self._send, self._reported = limits, send, None
 
     def awaited_replicas(self) -> tuple[int, ...]:
@@ -172,7 +182,7 @@ class ReplicaCompaction:
         elr, last_known = (info.elr, info.last_known_elr) if info else ((), ())
         is_complete = follower_id in machine.maximal_isr or follower_id in elr
         if is_complete and position >= machine.high_watermark > log.log_start_offset:
-            return None  # it has all that is committed, even if `removed` is only an estimate
+            return None  # the follower has all committed records, so it missed no deletion
         is_eligible = is_complete or follower_id in last_known
         may_be_outdated = log.log_start_offset < position < removed.end_offset
         may_have_damage = bool(log.damage.ranges) or (
@@ -181,7 +191,7 @@ class ReplicaCompaction:
         return LeaderLog(*removed, is_eligible, may_have_damage)
 
     def exchange(self, log: Log | None) -> Limits:
-        """Send changed progress or limits to the other replicas. Return this replica's limits."""
+        """Share compaction progress with the other replicas. Return how far to compact `log`."""
         self._awaited = ()
         if log is None or not (log.config.compacts and log.usable):
             return KEEP_ALL
@@ -232,8 +242,10 @@ class ReplicaCompaction:
 
 
 def _report(log: Log, due_offset: int) -> Report:
-    if log.damage.ranges:  # the repair needs a copy that is compacted as far, and lacks no deletion
+    if log.damage.ranges:
+        # To repair this log, another replica must compact equally far but keep its deletions.
         return Report(0, max(log.compacted))
-    if log.log_end_offset < log.deletions.removed.end_offset:  # any removal would end this copy
+    if log.log_end_offset < log.deletions.removed.end_offset:
+        # Still copying: if the leader removed a deletion, the copy would have to restart.
         return Report()
     return Report(max(log.clean_offset, log.log_start_offset), due_offset)

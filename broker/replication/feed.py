@@ -1,7 +1,4 @@
-"""The leader's source of data for the followers of one partition.
-
-The feed has the followers' subscriptions and the *tail*: the newest batches, kept in memory.
-"""
+"""The leader's source of data for the followers of one partition."""
 
 from __future__ import annotations
 
@@ -34,7 +31,7 @@ class Subscriber(Protocol):
 
     @property
     def catch_up(self) -> bool:
-        """Whether the subscription is on the catch-up stream."""
+        """Whether the follower uses the separate stream for replicas that lag far behind."""
         ...
 
     def appended(self, size: int) -> None:
@@ -42,7 +39,7 @@ class Subscriber(Protocol):
         ...
 
     def flush(self) -> None:
-        """Send now, instead of at the end of this turn of the loop."""
+        """Send pending batches now, instead of at the end of this event loop turn."""
         ...
 
     def state_changed(self) -> None:
@@ -50,7 +47,7 @@ class Subscriber(Protocol):
         ...
 
     def send_limits(self, limits: Limits) -> None:
-        """Send the limits of compaction, unless the follower has them already."""
+        """Send the follower how far it may compact, if that has changed."""
         ...
 
     def cancel(self, code: ErrorCode) -> None:
@@ -58,12 +55,12 @@ class Subscriber(Protocol):
         ...
 
     def drop(self) -> None:
-        """End the subscription silently, because the follower has a newer one."""
+        """End a subscription that was replaced, without notifying the follower."""
         ...
 
 
 class ReplicaFeed:
-    """The subscriptions of a partition, at most one per follower, and the bytes just appended."""
+    """A leader's subscribed followers for one partition, and its cache of the newest batches."""
 
     __slots__ = ("_unwritten", "awaited_end_offset", "recent", "subscriptions", "tail")
 
@@ -76,7 +73,7 @@ class ReplicaFeed:
         """The offset after the last batch with acks=all."""
 
     def add(self, subscription: Subscriber) -> None:
-        """Add a subscription, replacing the follower's previous one on either stream."""
+        """Add a subscription, replacing the follower's previous one."""
         for other in [*self.subscriptions]:
             if other.follower_id == subscription.follower_id:
                 self.subscriptions.remove(other)
@@ -98,7 +95,7 @@ class ReplicaFeed:
             self._unwritten.append((base_offset, next_offset, batch))
 
     def written(self, end_offset: int) -> None:
-        """Move the batches below `end_offset` to the tail, and wake the streams."""
+        """Cache the newly written batches below `end_offset`, and notify the subscriptions."""
         if not self.subscriptions:
             self._unwritten.clear()
             return
@@ -149,14 +146,17 @@ class ReplicaFeed:
         return log.read(position, bytes_max, end_offset=end_offset, at_least_one=True)
 
     def sent(self) -> None:
-        """Free the batches that every in-sync stream has sent."""
+        """Evict the cached batches that every follower on an in-sync stream has been sent."""
         if (first := self._first_position()) is None:
             self.tail.clear()
         else:
             self.tail.release(first)
 
     def _first_position(self) -> int | None:
-        """The lowest offset still to send. Catch-up streams are ignored: they would pin memory."""
+        """The lowest offset that a follower still needs from the cache.
+
+        Followers on the catch-up stream are ignored: they would keep batches cached too long.
+        """
         first = None
         for one in self.subscriptions:
             if not one.catch_up and (first is None or one.position < first):

@@ -25,7 +25,7 @@ RETRY_MS = 1_000
 
 
 class GroupCommit:
-    """Syncs the logs of each directory in turn, and calls `flushed` after each."""
+    """Runs the requested fsyncs, one at a time per log directory. Calls `flushed` after each."""
 
     def __init__(
         self,
@@ -73,16 +73,16 @@ class GroupCommit:
                 self._counts.note_flush(time.monotonic_ns() - began_ns)
         except ProtocolError as error:
             partition.note_failure(error)
-            if log.usable:  # no sync failed, but descriptors or space were short
+            if log.usable:  # safe to retry: only file descriptors or space were lacking
                 asyncio.get_running_loop().call_later(RETRY_MS / 1000, self.request, partition)
         else:
             self._flushed(partition)
 
 
 class LogStartCommit:
-    """Saves the log start offsets of many partitions in one commit, then calls `saved` for each.
+    """Saves the log start offsets of many partitions together, then calls `saved` for each.
 
-    A commit that fails on a full disk is retried. Until then the deletion is not confirmed.
+    On a full disk it keeps retrying, and DeleteRecords requests wait meanwhile.
     """
 
     def __init__(self, logs: LogManager, saved: Callable[[Replica, int], None]) -> None:

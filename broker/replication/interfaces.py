@@ -24,7 +24,7 @@ Offsets = tuple[int, int, int]
 
 @dataclass(frozen=True, slots=True)
 class IsrProposal:
-    """An ISR change, which the controller applies only in these epochs (KIP-497, KIP-841)."""
+    """An ISR change. The controller rejects it if an epoch is stale (KIP-497, KIP-841)."""
 
     topic_id: Uuid
     partition: int
@@ -61,12 +61,12 @@ class FetchWaiter(Protocol):
     """A reader that waits for new data in a partition."""
 
     def wake(self) -> None:
-        """The high watermark, the last stable offset or the leadership changed. Must not raise."""
+        """Called when the high watermark, last stable offset or leader changes. Must not raise."""
         ...
 
 
 class ReadableLog(Protocol):
-    """What clients read: a `Log`, which describes the methods, or a `TieredLog`."""
+    """The read methods that `Log` and `TieredLog` share. `Log` documents them."""
 
     @property
     def log_start_offset(self) -> int: ...
@@ -107,7 +107,6 @@ class IsrController(Protocol):
 
 
 def view_of(info: PartitionMetadata) -> PartitionView:
-    """Extract the metadata that the partition's state machine needs."""
     return PartitionView(
         info.leader_id,
         info.leader_epoch,
@@ -128,7 +127,7 @@ class Admission:
         self.producer_id = producer_id
         self.leader_epoch = leader_epoch
         self.is_valid = True
-        """False once a marker of this producer is appended, which makes the response stale."""
+        """False if a marker has ended the producer's transaction since the check began."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,11 +136,10 @@ class TransactionMarker:
 
     producer_id: int
     producer_epoch: int
-    """With KIP-890, one above the epoch of the transaction's batches, else the same."""
+    """The epoch of the transaction's batches, plus one if `is_bumped`."""
     coordinator_epoch: int
-    """Leader epoch of the coordinator's partition. A partition refuses a marker with a lower one
-    than it has seen."""
+    """The leader epoch of the coordinator's partition. It fences markers of former coordinators."""
     is_commit: bool
     is_bumped: bool = False
-    """Whether `producer_epoch` was raised by KIP-890. If so, a partition refuses the marker unless
-    this epoch is above that of the batches."""
+    """Whether the coordinator raised `producer_epoch` to end the transaction (KIP-890). If so, the
+    marker can end only a transaction of a lower epoch."""

@@ -26,7 +26,7 @@ logger = logging.getLogger(__name__)
 CHUNK_BYTES: Final = 256 * 1024
 SYNC_BYTES: Final = 64 * 1024 * 1024
 SWAP_BYTES: Final = 1024 * 1024
-"""The most bytes copied on the event loop during the final swap."""
+"""The most bytes that a move's last step may copy, since that step blocks the event loop."""
 SWAP_STALLED_MS_MAX: Final = 50
 RETRY_MS: Final = 5_000
 LOOK_MS: Final = 1_000
@@ -44,9 +44,9 @@ class LogMoves:
     batches are synced, the copy replaces the log in one step of the event loop. storage/moving.py
     lists the states that a crash can leave.
 
-    A copy restarts after a truncation, a full disk or a broker restart, or if retention overtakes
-    it. Moves that have not begun are lost with the process. A damaged log moves once its damage is
-    repaired or given up.
+    Copying starts over after a truncation, a full disk or a broker restart, or if retention deletes
+    records that are not copied yet. A broker restart forgets the moves that have not begun. A
+    damaged log moves only after it is repaired or the loss is accepted.
     """
 
     def __init__(
@@ -57,7 +57,6 @@ class LogMoves:
         clock: Clock,
     ) -> None:
         self.moved = 0
-        """The number of replicas moved by this process."""
         self._logs = logs
         self._find = find
         self._throttle = throttle
@@ -66,10 +65,11 @@ class LogMoves:
         self._woken = asyncio.Event()
 
     def request(self, topic: str, index: int, key: PartitionKey | None, path: str) -> None:
-        """Queue a replica's move to the log directory `path`, or cancel it if already there.
+        """Queue a replica's move to the log directory `path`.
 
-        Raises LOG_DIR_NOT_FOUND, or KAFKA_STORAGE_ERROR for an offline directory or replica. Raises
-        REPLICA_NOT_AVAILABLE if this broker lacks the replica; a later one is created in `path`.
+        If the replica is already in `path`, cancel any pending move. If this broker has no such
+        replica yet, remember to create it in `path`, and raise REPLICA_NOT_AVAILABLE. Also raises
+        LOG_DIR_NOT_FOUND, or KAFKA_STORAGE_ERROR if the directory or the replica is offline.
         """
         directory = next((one for one in self._logs.directories if one.path == path), None)
         if directory is None:
@@ -90,13 +90,12 @@ class LogMoves:
         self._woken.set()
 
     async def run(self) -> None:
-        """Perform the requested moves until cancelled."""
         while True:
             self._woken.clear()
             self._take_up_interrupted()
             for key, directory in [*self._wanted.items()]:
                 await self._maybe_move(key, directory)
-            # Retry failed copies, and interrupted ones once their log is open.
+            # Wake periodically to retry failed moves and those that a restart interrupted.
             pause_ms = RETRY_MS if self._wanted else LOOK_MS
             if not self._wanted and not self._logs.moving.interrupted:
                 await self._woken.wait()

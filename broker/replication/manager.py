@@ -69,11 +69,11 @@ REFUSALS = frozenset({ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTE
 stays pending, until a retry or newer metadata settles it."""
 TICK_MS_MAX = 1_000
 TICK_PARTITIONS_MIN = 500
-"""The minimum number of partitions checked per tick. A broker with more checks them in turns."""
+"""Each periodic check covers at least this many partitions. The rest wait for later checks."""
 ROUND_MS_MAX = 10_000
 """Each partition is checked within this time, and within a third of replica.lag.time.max.ms."""
 REOPEN_MS = 5_000
-"""The retry interval for logs that lacked the disk space or a descriptor to open."""
+"""How often to retry opening a log after disk space or file descriptors ran out."""
 
 
 async def settle(
@@ -81,8 +81,8 @@ async def settle(
 ) -> None:
     """Send an ISR change to the controller until it is accepted, refused or superseded.
 
-    A time-out needs a retry, since the controller may have applied the change. Retries are safe,
-    since it compares both epochs.
+    After a time-out the outcome is unknown, so the change is sent again. It cannot apply twice,
+    because the controller checks the leader epoch and the partition epoch.
     """
     proposal = IsrProposal(
         partition.topic_id,
@@ -112,8 +112,8 @@ class ReplicaManager:
     It sends ISR changes to the controller, opens streams to leaders and takes failed log
     directories out of service. assigned_partitions.py decides which replicas exist.
 
-    `tls` returns the context for a connection to another broker, or None for plaintext. Tests
-    replace `dial`. `replicas_changed` is set when `replica_states` may have changed.
+    `tls` returns the context for a connection to another broker, or None for plaintext. The event
+    `replicas_changed` is set when the result of `replica_states` may have changed.
     """
 
     def __init__(
@@ -199,7 +199,6 @@ class ReplicaManager:
 
     @property
     def traffic(self) -> Mapping[Uuid, TopicTraffic]:
-        """Counters of each topic that has or had a replica here."""
         return self._assigned.traffic
 
     @property
@@ -208,12 +207,11 @@ class ReplicaManager:
         return self._assigned.opened
 
     async def until_open(self) -> None:
-        """Wait briefly for the logs of new partitions."""
+        """Wait up to a second for the logs of new partitions to open."""
         await self._assigned.until_open()
 
     def partition(self, topic: str, index: int) -> Partition:
-        """Return the local replica, or raise UNKNOWN_TOPIC_OR_PARTITION /
-        NOT_LEADER_OR_FOLLOWER."""
+        """Return the local replica. Raises UNKNOWN_TOPIC_OR_PARTITION or NOT_LEADER_OR_FOLLOWER."""
         found = self._by_name.get((topic, index))
         if found is not None:
             return found
@@ -223,11 +221,10 @@ class ReplicaManager:
         raise self._absent(known, index)
 
     def log_config(self, topic: TopicMetadata) -> LogConfig:
-        """The settings of a topic, also of one that has no replica here."""
+        """The topic's log settings, even if it has no replica here."""
         return self._assigned.log_config(topic)
 
     def maybe_partition(self, topic: str, index: int) -> Partition | None:
-        """Return the local replica, or None."""
         return self._by_name.get((topic, index))
 
     def partition_by_id(self, topic_id: Uuid, index: int) -> Partition:
@@ -256,7 +253,6 @@ class ReplicaManager:
         return self._health.states()
 
     def problems(self) -> Iterator[Problem]:
-        """Yield the replication problems that need an operator."""
         yield from disk_problems(self._logs, self._replica_logs.without_descriptors)
         yield from self._disks.problems()
         yield from self._peers.problems()
@@ -288,7 +284,7 @@ class ReplicaManager:
     def maybe_replace_log(self, partition: Replica) -> None:
         """Replace a damaged log with a fresh copy, if another in-sync replica can lead.
 
-        If that replica fails before its election, the damaged log is kept.
+        If the other replica fails before it is elected, the damaged log is kept.
         """
         state, key = self._metadata.state, (partition.topic_id, partition.index)
         info = state.partition(*key)
@@ -308,7 +304,6 @@ class ReplicaManager:
         self._throttle_moves.set_rate(rate)
 
     def add_to_server(self, server: GrpcServer) -> None:
-        """Register the leader's end of the streams on the internal listener's server."""
         self._service.add_to_server(server)
 
     @property
@@ -383,8 +378,8 @@ class ReplicaManager:
     async def _settle(self, partition: Replica, change: IsrChange) -> None:
         await settle(partition, change, self._controller, self._rng)
         if partition.machine.partition_epoch == change.partition_epoch:
-            # The change was refused, and the partition's next tick can be far off. A timer may
-            # fire a little early, so wait longer than the machine does.
+            # The change was refused. Check the ISR again after the state machine's back-off, since
+            # the periodic check can be far off. The wait is doubled because timers can fire early.
             await asyncio.sleep(2 * REFUSAL_PAUSE_MS / 1000)
             partition.tick()
 
@@ -439,7 +434,6 @@ class ReplicaManager:
         self._streams.note_log_start(partition)
 
     async def _tick(self) -> None:
-        """Periodically check ISRs, logs and directories, and exchange compaction progress."""
         interval_ms = min(self._settings.replica_lag_ms_max / 2, TICK_MS_MAX)
         round_ms = min(self._settings.replica_lag_ms_max / 3, ROUND_MS_MAX)
         ticks_per_round = max(1, round_ms // interval_ms)

@@ -41,7 +41,8 @@ class Partition(Replica):
     def start_offset(self) -> int:
         """The log start offset that clients see. For a tiered topic it may be in the archive.
 
-        While the archive's start is unknown, this is a lower bound, so no consumer skips records.
+        Until the archive's first offset is known, the result may be too low. It is never too high,
+        which would make consumers skip records.
         """
         log = self.usable_log
         if not log.config.is_tiered:
@@ -51,12 +52,15 @@ class Partition(Replica):
 
     @property
     def skipped_offsets(self) -> int:
-        """Counts of markers and aborted records below the high watermark, which lag excludes."""
+        """A bit mask of the markers and aborted records just below the high watermark.
+
+        Consumer lag does not count these offsets.
+        """
         return self.usable_log.skipped.before(self.high_watermark)
 
     @property
     def readable_log(self) -> ReadableLog:
-        """Both tiers of a tiered topic, or else the local log."""
+        """The log that clients read. For a tiered topic it includes the archive."""
         return self.tiered_log or self.usable_log
 
     @property
@@ -84,11 +88,13 @@ class Partition(Replica):
         expected_leader_epoch: int | None = None,
         prepared: Prepared | None = None,
     ) -> Appended:
-        """Append one batch as leader; `batch` is patched in place and borrowed for the call.
+        """Append one batch as leader. Use `notify` to wait until it is written or committed.
 
-        On return the batch has its offsets. Use `notify` to wait for the write or the commit.
+        The base offset and the leader epoch are written into `batch` itself. The caller may reuse
+        its buffer afterwards, unless that is a SingleUseBuffer.
+
         Raises NOT_LEADER_OR_FOLLOWER (also for a stale `expected_leader_epoch`),
-        NOT_ENOUGH_REPLICAS for acks=all, KAFKA_STORAGE_ERROR, or the log's own errors.
+        NOT_ENOUGH_REPLICAS for acks=all, or the errors of `Log.append_as_leader`.
         """
         self._check_leads()
         if self.missed_markers:
@@ -106,7 +112,7 @@ class Partition(Replica):
                 f"{machine.min_insync_replicas}",
             )
         log = self.usable_log
-        if log.config.is_mirrored:  # the handlers refuse first, unless the metadata just changed
+        if log.config.is_mirrored:  # mirroring may have begun since the handler's own check
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{self.topic} is mirrored")
         clock = self.host.clock
         try:
@@ -177,9 +183,10 @@ class Partition(Replica):
         return appended
 
     def write_missed_markers(self) -> None:
-        """Append the markers of transactions that ended while this undeleted topic was deleted.
+        """After an undeletion, append markers for transactions that ended while the topic was gone.
 
-        They precede any other append. The next leader rewrites a lost one. Raises like `append`.
+        This must precede any other append. If a failover loses a marker, the next leader writes it
+        again. Raises the errors of `append`.
         """
         waiting, self.missed_markers = self.missed_markers, ()
         self._appended_markers = waiting or self._appended_markers
@@ -205,9 +212,10 @@ class Partition(Replica):
             raise
 
     def begin_admission(self, producer_id: int, producer_epoch: int) -> Admission | None:
-        """Begin verifying a transaction with its coordinator. Return None if already open here.
+        """Register that a producer's transaction is about to be verified with its coordinator.
 
-        Call `end_admission` afterwards. Raises NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
+        Return None if the transaction is already open in this partition. Otherwise call
+        `end_admission` afterwards. Raises NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
         """
         self._check_leads()
         self.write_missed_markers()
@@ -218,7 +226,10 @@ class Partition(Replica):
         return admission
 
     def is_admitted(self, admission: Admission) -> bool:
-        """Whether the coordinator's response is valid: no marker or new leader epoch since."""
+        """Whether the coordinator's confirmation of an open transaction is still valid.
+
+        A marker for that producer or a new leader epoch invalidates it.
+        """
         return admission.is_valid and self.is_leader and self.leader_epoch == admission.leader_epoch
 
     def end_admission(self, admission: Admission) -> None:
@@ -241,8 +252,8 @@ class Partition(Replica):
         `committed_only` stops at the last stable offset. `to_log_end` lets a loading coordinator
         read everything. `may_follow` allows reading from a follower (KIP-392).
 
-        Raises OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR. After
-        NotDownloaded, fetch waiters are woken when a retry may succeed.
+        Raises OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR. If the data must
+        first be downloaded or repaired, raises NotDownloaded and wakes waiting fetches later.
         """
         self._check_leads(may_follow)
         log = self.usable_log
@@ -265,7 +276,7 @@ class Partition(Replica):
     def read_recent(
         self, offset: int, max_bytes: int, current_leader_epoch: int, committed_only: bool
     ) -> tuple[Offsets, bytes] | None:
-        """Serve a fetch from memory: all readable batches from `offset` on, none of them aborted.
+        """Serve a fetch from the cache of recent batches, which never contains aborted records.
 
         Return None if the caller must fall back to `check_leader` and `read`.
         """
@@ -302,7 +313,6 @@ class Partition(Replica):
             raise
 
     def aborted_transactions(self, offset: int, end_offset: int) -> list[AbortedTransaction]:
-        """The aborted transactions in [offset, end_offset), for read_committed consumers."""
         try:
             return self.readable_log.aborted_transactions(offset, end_offset)
         except NotDownloaded as missing:

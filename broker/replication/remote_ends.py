@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 PARTITIONS_MAX: Final = 20_000
-"""The most partitions queried at a time. The others stay unknown."""
+"""The most partitions queried at a time. Any further ones get no offsets."""
 PARTITIONS_PER_CALL: Final = 1_000
 CALL_SECONDS_MAX: Final = 2.0
 _PARTITIONS_PER_PAUSE: Final = 500
@@ -34,19 +34,16 @@ TopicPartition: TypeAlias = tuple[str, int]
 Bounds: TypeAlias = tuple[int, int]
 """A log start offset (inclusive) and a high watermark (exclusive)."""
 Report: TypeAlias = tuple[int, int, int]
-"""(log start offset, high watermark, skipped offsets), as `lag_of` needs them."""
+"""(log start offset, high watermark, `Partition.skipped_offsets`): the inputs of `lag_of`."""
 NOT_LED: Final = -1
 
 
 class RemoteEnds:
     """Caches the log start offsets and high watermarks of partitions on other brokers.
 
-    A group's coordinator needs them to compute lag. Each metrics scrape records the partitions that
-    have no local replica. Their leaders are queried afterwards, so values are one scrape old, and
-    nothing is queried without scrapes. If a leader does not respond, its last report is kept until
-    the partition has no leader.
-
-    `ask` bypasses the cache.
+    A group coordinator needs them for its lag metrics. After each metrics scrape, the cache queries
+    the leaders of the partitions that the scrape looked up. Values are therefore one scrape old. If
+    a leader does not respond, the old values stay until the partition has no leader.
     """
 
     def __init__(
@@ -61,12 +58,11 @@ class RemoteEnds:
         self._wake = asyncio.Event()
 
     def bounds(self, topic: str, index: int) -> Bounds | None:
-        """Like `report`, but only (log start offset, high watermark)."""
         report = self.report(topic, index)
         return None if report is None else report[:2]
 
     def report(self, topic: str, index: int) -> Report | None:
-        """Return the cached offsets or None, and refresh them after this scrape."""
+        """Return the cached offsets or None, and mark the partition for the next refresh."""
         if len(self._missed) < PARTITIONS_MAX:
             self._missed[topic, index] = None
         return self._known.get((topic, index))
@@ -77,7 +73,6 @@ class RemoteEnds:
             self._wake.set()
 
     async def run(self) -> None:
-        """Refresh the cache after each scrape, until cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -85,7 +80,7 @@ class RemoteEnds:
             await self._ask(list(missed))
 
     async def ask(self, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, Bounds]:
-        """Ask the leaders at once. The result omits the partitions that no leader reports."""
+        """Query the leaders, bypassing the cache. Partitions without a response are omitted."""
         by_leader: dict[int, list[TopicPartition]] = {}
         for partition in partitions[:PARTITIONS_MAX]:
             leader_id = self._maybe_leader(*partition)
@@ -112,11 +107,11 @@ class RemoteEnds:
     def _maybe_leader(self, topic: str, index: int) -> int | None:
         known = self._metadata.state.topic_named(topic)
         if known is None or not 0 <= index < len(known.partitions):
-            self._known.pop((topic, index), None)  # it was deleted
+            self._known.pop((topic, index), None)  # the topic was deleted
             return None
         leader_id = known.partitions[index].leader_id
         if leader_id is None:
-            self._known.pop((topic, index), None)  # commands cannot know its lag either
+            self._known.pop((topic, index), None)  # without a leader, the lag is unknown
         return None if leader_id == self._node_id else leader_id
 
     async def _ask_leader(
@@ -144,7 +139,7 @@ class RemoteEnds:
                 logger.debug("broker %d tells no high watermarks: %s", leader_id, error)
                 return
             ends = response.high_watermarks
-            # An older broker reports no starts: then its whole log counts.
+            # Older releases send no log start offsets, so assume 0.
             starts = response.log_start_offsets or [0] * len(ends)
             if not len(starts) == len(ends) == len(some):
                 logger.debug("the answer of broker %d does not fit the question", leader_id)
@@ -184,7 +179,7 @@ class LocalPartitions(Protocol):
 
 
 class HighWatermarkService(HighWatermarksServicer):
-    """Serves the offsets of partitions led here. Callers must name this cluster and broker."""
+    """Reports to other brokers the offsets of the partitions that this broker leads."""
 
     def __init__(self, node_id: int, cluster_id: str, partitions: LocalPartitions) -> None:
         self._node_id = node_id

@@ -56,7 +56,7 @@ class PartitionHost(Protocol):
     def high_watermark_moved(self, partition: Replica) -> None: ...
     def request_flush(self, partition: Replica) -> None: ...
     def follower_wrote(self, partition: Replica, has_dropped: bool) -> None:
-        """The log of a follower has written more, or has dropped what its disk refused."""
+        """Called after a follower's write. `has_dropped` means that a full disk refused batches."""
         ...
 
     def disk_delay(self, partition: Replica) -> DiskDelay: ...
@@ -70,26 +70,24 @@ class PartitionHost(Protocol):
         ...
 
     def damage_changed(self, partition: Replica) -> None:
-        """Notify the repair of changed damaged ranges or a new `resent_batch`."""
+        """Notify broker/repair that the log's damaged ranges or `resent_batch` have changed."""
         ...
 
     @property
     def sends_placeholders(self) -> bool:
-        """Whether all followers understand the frame DAMAGED."""
+        """Whether all followers understand DAMAGED, the frame sent in place of damaged batches."""
         ...
 
     def log_diverged(self, partition: Replica) -> None:
-        """Take a replica offline whose log must be set aside and copied again (SAFETY rule 22)."""
+        """Take the replica offline to rename its folder and copy the log anew (SAFETY rule 22)."""
         ...
 
 
 class Replica:
     """This broker's replica of a partition: its log, its state machine and waiting requests.
 
-    It passes events to PartitionMachine and performs the returned effects, on the event loop and
-    without blocking. `log` is None if the log could not be opened.
-
-    See subscription.py for leading, followed_partition.py for following, partition.py for clients.
+    It passes events to PartitionMachine and carries out the machine's decisions, without blocking
+    the event loop. `log` is None if the log could not be opened.
     """
 
     __slots__ = (
@@ -141,30 +139,27 @@ class Replica:
         """Counters shared by all partitions of the topic."""
         self.machine = machine
         self.metadata: PartitionMetadata | None = None
-        """The partition metadata applied last."""
         self.refilled_epoch: int | None = None
-        """The last leader epoch in which a refill from the archive began."""
+        """The last leader epoch in which this replica began to copy records from the archive."""
         self.probation: Probation | None = None
-        """Set while this broker leads with a log that may have lost its end."""
+        """Set while this broker leads after a crash that may have cost it the newest records."""
         self.missed_markers: tuple[MissedMarker, ...] = ()
-        """Markers of transactions that ended while the topic was deleted, still to be applied."""
+        """Markers still to append, for transactions that ended while the topic was deleted."""
         self.missed_end = 0
-        """The offset after the last missed marker that this broker has appended."""
+        """The log end offset after this broker last appended one of `missed_markers`."""
         self._appended_markers: tuple[MissedMarker, ...] = ()
         self.is_unmatched = False
-        """True after an election that may have lost records. Even records above the high watermark
-        may then be committed, so none is truncated (SAFETY rule 22)."""
+        """True after an election that may have lost records. This replica must then not truncate:
+        even records above its high watermark may be committed (SAFETY rule 22)."""
         self.resent_batch: bytes | None = None
         """A producer's retry of a batch that is damaged on disk, kept for the repair."""
         self.throttled = NOT_THROTTLED
-        """The replicas that the topic's settings throttle."""
         self.feed = ReplicaFeed(host.tail_budget)
         self.compaction = ReplicaCompaction(machine, self.feed, host.compaction)
         self.host = host
         self._commits = CommitFutures(machine)
         self._fetch_waiters: dict[FetchWaiter, None] = {}
         self._admissions: set[Admission] = set()
-        """Pending transaction checks with coordinators (KIP-890)."""
         self._dropped_in_epoch: int | None = None
         self._ended_by = ErrorCode.KAFKA_STORAGE_ERROR
         """The error code of requests while the partition is offline."""
@@ -175,7 +170,6 @@ class Replica:
             self.use_log(log)
 
     def use_log(self, log: Log) -> None:
-        """Attach the log, at creation or after a move to another directory."""
         self.log = log
         log.on_written = self.written
         log.on_rewritten = self._rewritten
@@ -236,7 +230,7 @@ class Replica:
 
     @property
     def full(self) -> bool:
-        """Whether the disk accepts no appends: it is full, or stuck."""
+        """Whether the disk is full or hangs, and so accepts no appends."""
         return self.log is not None and self.log.directory.is_unable
 
     @property
@@ -249,7 +243,7 @@ class Replica:
         """Whether at least `flush.messages` records are not synced."""
         log = self.log
         return log is not None and (
-            log.log_end_offset >= log.config.flush_messages  # false by default, which saves a call
+            log.log_end_offset >= log.config.flush_messages  # a shortcut: false by default
             and log.log_end_offset - log.recovery_point >= log.config.flush_messages
         )
 
@@ -321,17 +315,23 @@ class Replica:
         self._commits.forget(number)
 
     def _is_dropped(self, next_offset: int, leader_epoch: int) -> bool:
-        """Whether a full disk dropped the batch. Its waiter must fail: the offsets get reused."""
+        """Whether a full disk discarded the batch that ends at `next_offset`.
+
+        Its producer must get an error, because other records will reuse the offsets.
+        """
         if leader_epoch != self._dropped_in_epoch or leader_epoch != self.leader_epoch:
             return False
         return self.log is not None and next_offset > self.log.log_end_offset
 
     def wait_deleted(self, before_offset: int) -> asyncio.Future[None]:
-        """Return a future for low watermark >= `before_offset`. A new leader epoch fails it."""
+        """Return a future that completes when the low watermark reaches `before_offset`.
+
+        It fails if the leader epoch changes.
+        """
         return self._commits.wait_deleted(before_offset, self.leader_epoch)
 
     def add_waiter(self, waiter: FetchWaiter) -> None:
-        """Wake `waiter` whenever a fetch result may change. Idle fetch sessions rely on this."""
+        """Wake `waiter` whenever a fetch result may change, until it is removed."""
         self._fetch_waiters[waiter] = None
         self.feed.recent.has_readers = True
 
@@ -342,7 +342,6 @@ class Replica:
 
     @no_pauses
     def apply(self, view: PartitionView) -> None:
-        """Apply committed metadata."""
         log = self.log
         end = 0 if log is None else log.written_end_offset
         before = self.isr
@@ -367,7 +366,7 @@ class Replica:
         if log is None or self.machine.role is Role.OFFLINE:
             return
         if self.probation is not None:
-            self.probation.began_ms = now_ms  # no witness could subscribe before
+            self.probation.began_ms = now_ms  # followers could not subscribe during the suspension
         self.run(
             self.machine.on_resumed(
                 log_end_offset=log.written_end_offset,
@@ -398,13 +397,12 @@ class Replica:
         if before and self.is_leader:
             self.traffic.note_isr(before, self.isr)
         if before != self.isr:
-            self.wake_fetchers()  # another replica may be the preferred one
+            self.wake_fetchers()  # the preferred read replica may have changed
 
     def isr_refused(self, change: IsrChange) -> None:
         self.run(self.machine.on_refused(change, self.host.clock.now_ms()))
 
     def log_start_saved(self, log_start_offset: int) -> None:
-        """Record that the log start offset is saved on disk."""
         self.run(self.machine.on_log_start_saved(log_start_offset))
 
     def request_flush(self) -> None:
@@ -412,7 +410,10 @@ class Replica:
         self.host.request_flush(self)
 
     def written(self, has_dropped: bool = False) -> None:
-        """Handle a completed write or sync. `has_dropped`: the disk refused the other batches."""
+        """Handle a completed write or fsync.
+
+        `has_dropped` means that the disk is full and the log has discarded its unwritten batches.
+        """
         log, machine = self.log, self.machine
         if log is None or machine.role is Role.OFFLINE:
             return
@@ -462,7 +463,8 @@ class Replica:
     def check_duplicate(self, batch: memoryview, base_offset: int) -> None:
         """Raise KAFKA_STORAGE_ERROR if a producer retries a batch whose stored copy is damaged.
 
-        An intact copy may not exist, so it must not be acknowledged. The retry can repair it.
+        The retry must not be acknowledged as a duplicate, since the batch may be lost on all
+        replicas. Its bytes are kept to repair the log.
         """
         log = self.usable_log
         if log.damage.at(base_offset) is not None:
@@ -477,7 +479,8 @@ class Replica:
     def note_failure(self, error: ProtocolError) -> None:
         """Handle an error of the log: a partition whose log is unusable goes offline.
 
-        A failed directory takes all its replicas offline. A full disk does not (SAFETY rule 18).
+        If the log directory has failed, all its replicas go offline. On a full disk they stay
+        online (SAFETY rule 18).
         """
         log = self.log
         if error.code is not ErrorCode.KAFKA_STORAGE_ERROR or log is None:
@@ -507,7 +510,6 @@ class Replica:
 
     @no_pauses
     def run(self, effects: Iterable[Effect]) -> None:
-        """Perform the state machine's effects in order."""
         for effect in effects:
             match effect:
                 case HighWatermarkMoved():
@@ -534,10 +536,10 @@ class Replica:
         self.usable_log.begin_epoch(effect.leader_epoch, effect.start_offset)
         self.compaction.on_new_epoch()
         with contextlib.suppress(ProtocolError):  # the next append finds the log offline
-            # An unclean election can choose an unfinished copy.
+            # An unclean election can choose a replica that was still copying the log.
             self.usable_log.deletions.note_complete_from(effect.start_offset)
         if self.durable and self.counted_end < self.log_end_offset:
-            self.request_flush()  # records from its time as a follower, or of an earlier process
+            self.request_flush()  # inherited records count only once they are synced
         if any(self.host.disk_delay(self)):
             self.host.watch_disks(self)
         self._tell_leadership(True)

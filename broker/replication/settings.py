@@ -17,7 +17,7 @@ MEBIBYTE = 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class ReplicationSettings:
-    """In-sync replicas, and limits for replicas that catch up or move."""
+    """Settings for the ISR, the replication streams and the throttles."""
 
     node_id: int = value_of("node.id")
     cluster_id: str = value_of("cluster.id")
@@ -40,16 +40,17 @@ class ReplicationSettings:
     heartbeat_ms: int = 100
     """How often a leader sends a changed high watermark or log start offset to an idle follower."""
     keepalive_ms: int = 500
-    """A leader sends at least one message per interval. A follower reconnects after missing ten."""
+    """A leader sends a message at least this often. A follower reconnects after missing ten."""
     message_bytes: int = MEBIBYTE
-    """Frames are coalesced up to about this size; one larger batch travels alone."""
+    """The target size of a message to a follower. A larger batch gets a message of its own."""
     batch_bytes_max: int = 100 * MEBIBYTE
-    """The largest batch that a follower accepts. A message may exceed it by a margin."""
+    """The largest batch that a follower accepts."""
     credit_bytes: int = 16 * MEBIBYTE
     partition_credit_bytes: int = 4 * MEBIBYTE
     catch_up_credit_bytes: int = 4 * MEBIBYTE
     catch_up_partition_credit_bytes: int = 2 * MEBIBYTE
-    """Catch-up streams allow fewer unacknowledged bytes, since these delay in-sync traffic."""
+    """The most unacknowledged bytes per partition for a follower that is catching up. More would
+    delay the traffic of in-sync replicas."""
     throttled_rate_out: int = run_time_setting(LEADER_THROTTLED_RATE)
     throttled_rate_in: int = run_time_setting(FOLLOWER_THROTTLED_RATE)
     log_dirs_rate: int = run_time_setting(ALTER_LOG_DIRS_RATE)
@@ -62,15 +63,15 @@ class ReplicationSettings:
     subscriptions_max: int = 200_000
     """The most partitions on one stream."""
     retry_ms: int = 20
-    """The initial back-off of a subscription. It doubles with each refusal, up to a second."""
+    """A follower's delay before it retries a refused subscription. It doubles up to a second."""
     updates_per_turn_max: int = 250
-    """Partitions that apply a change of the metadata in one turn of the event loop."""
+    """The most partitions that apply new metadata in one turn of the event loop."""
 
     @property
     def silence_ms_max(self) -> int:
-        """A follower that does not respond for this time leaves the ISR (peer_watch.py).
+        """A follower that does not respond for this time leaves the ISR (health/peer_watch.py).
 
-        It matches the broker session timeout, but stays well below the lag time: a leader resigns
-        only over silent followers, not lagging ones.
+        This should expire well before replica.lag.time.max.ms. Otherwise an isolated leader would
+        drop its followers as lagging, instead of handing the leadership to one of them.
         """
         return max(min(self.lease_ms, self.replica_lag_ms_max // 2), 3 * self.keepalive_ms)

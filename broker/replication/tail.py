@@ -1,7 +1,7 @@
 """Caches the newest batches, so that readers who keep up need no index look-up or file read.
 
-`Tail` keeps a batch until the followers' streams have sent it. `RecentBatches` keeps a small one
-for consumers, for FRESH_MS. Both share one budget of bytes. What does not fit is read from the log.
+`Tail` keeps batches until they are sent to the followers. `RecentBatches` keeps small batches for
+consumers, for FRESH_MS. Both share one memory limit.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _OVERHEAD_BYTES = 350
 """The memory that Python's objects add to each cached batch."""
 
 _Batches = dict[int, tuple[int, bytes, int]]
-"""By base offset: the offset after the batch, its bytes, and when it expires."""
+"""Maps a base offset to (offset after the batch, batch, expiry time)."""
 
 
 class TailBudget:
@@ -55,8 +55,8 @@ class TailBudget:
 class RecentBatches:
     """A leader's newest small batches, cached for all its consumers.
 
-    The cache never contains aborted records, since an abort clears it. So do a truncation, a
-    compaction, a new log start offset and a new leader epoch.
+    An abort marker clears the cache, so it never contains aborted records. It is also cleared on
+    truncation, compaction, a new log start offset and a new leader epoch.
     """
 
     __slots__ = ("_batches", "_budget", "has_readers")
@@ -75,7 +75,10 @@ class RecentBatches:
             self._batches[base_offset] = next_offset, bytes(batch), now_ms + FRESH_MS
 
     def read(self, offset: int, end_offset: int, bytes_max: int, now_ms: int) -> bytes | None:
-        """The batches of exactly [offset, end_offset). None if one is missing or does not fit."""
+        """Return the batches that cover exactly [offset, end_offset).
+
+        Return None if one is not cached, or if they exceed `bytes_max` or RECENT_READ_MAX.
+        """
         found: list[bytes] = []
         while offset < end_offset:
             if (kept := self._batches.get(offset)) is None:
@@ -104,7 +107,7 @@ class Tail:
         self._size = 0
 
     def append(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
-        """Cache the batch [base_offset, next_offset). A gap or a full cache evicts all others."""
+        """Cache a batch. Clear the cache first if it is full or the batch would leave a gap."""
         size = len(batch)
         if self._ends and self._ends[-1] != base_offset:
             self.clear()
@@ -119,7 +122,10 @@ class Tail:
         self._budget.free_bytes -= size
 
     def read(self, position: int, bytes_max: int) -> tuple[list[Buffer], int] | None:
-        """Return at least one batch from `position` and the end offset, or None if not cached."""
+        """Return (batches from `position` on, their end offset), or None on a cache miss.
+
+        The first batch may exceed `bytes_max`.
+        """
         bases = self._bases
         index = bisect_left(bases, position)
         if index == len(bases) or bases[index] != position:
@@ -136,7 +142,6 @@ class Tail:
         return chunks[index:last], self._ends[last - 1]
 
     def release(self, below: int) -> None:
-        """Free the batches below this offset, which every in-sync stream has sent."""
         ends = self._ends
         if not ends or ends[0] > below:
             return

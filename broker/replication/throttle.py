@@ -21,10 +21,10 @@ _NOBODY: Final[frozenset[int]] = frozenset()
 
 
 class Throttle:
-    """A token bucket for all streams of a broker in one direction. `bytes_per_second` > 0.
+    """A token bucket that limits a broker's replication traffic in one direction.
 
-    Each transfer advances `_paid_until_ms` by size / rate, and the next one waits until then. Up to
-    BURST_MS of unused time carries over. Messages are never split, so one may overdraw the bucket.
+    The rate must be positive. The bucket holds BURST_MS worth of bytes. A message is never split:
+    it may overdraw the bucket, and the next message then waits longer.
     """
 
     __slots__ = ("_bytes_per_second", "_paid_until_ms", "bytes_taken")
@@ -33,7 +33,6 @@ class Throttle:
         self._bytes_per_second = bytes_per_second
         self._paid_until_ms: float | None = None
         self.bytes_taken = 0
-        """The total bytes counted by this throttle."""
 
     @property
     def bytes_per_second(self) -> int:
@@ -46,7 +45,6 @@ class Throttle:
             self._paid_until_ms = None
 
     def wait_ms(self, now_ms: int) -> float:
-        """How long the next transfer must wait, or 0."""
         return 0.0 if self._paid_until_ms is None else max(0.0, self._paid_until_ms - now_ms)
 
     def take(self, size: int, now_ms: int) -> None:
@@ -60,10 +58,10 @@ class Throttle:
 
 @dataclass(frozen=True, slots=True)
 class ThrottledReplicas:
-    """The brokers that are throttled for one partition. None means all.
+    """The ids of the brokers that are throttled for one partition. None means all brokers.
 
-    They come from the topic's `{leader,follower}.replication.throttled.replicas`, each
-    `partition:broker,…` or `*`. A listed broker is limited only if it also has a rate.
+    They come from the topic's `{leader,follower}.replication.throttled.replicas`. A listed broker
+    is limited only if its throttle rate is set too.
     """
 
     leaders: frozenset[int] | None
@@ -93,10 +91,11 @@ def throttled_replicas(configs: Mapping[str, str], index: int) -> ThrottledRepli
 def throttled_in(
     configs: Mapping[str, str], partition: PartitionMetadata, min_insync_replicas: int
 ) -> ThrottledReplicas:
-    """The same, but a partition that healing moves is throttled without a list.
+    """Like `throttled_replicas`, but always throttles a reassignment that the controller began.
 
-    A throttled leader delays every follower outside the ISR, also one that has only restarted.
-    While the partition needs such a follower, only the rates of the new replicas apply.
+    In such a reassignment the new replicas are throttled. The leader is throttled only if the
+    partition has enough in-sync replicas and all replicas that stay are in sync. Otherwise its
+    throttle would also delay an existing follower's return to the ISR.
     """
     if not partition.move_reason:
         return throttled_replicas(configs, partition.index)

@@ -1,7 +1,7 @@
 """Traffic counters for this broker's metrics.
 
-They are kept per topic. Otherwise a partition that moves away would lower the topic's sum, which
-looks like a restart.
+They are kept per topic. A sum of per-partition counters would fall when a partition moves away, and
+monitoring would mistake that for a restart.
 """
 
 from __future__ import annotations

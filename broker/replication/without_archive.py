@@ -1,7 +1,7 @@
 """Tiered and restored topics on a broker that lacks `ottla.archive.url`.
 
-That is an operator's mistake. The broker deletes nothing of these topics, serves what it has, and
-makes clients retry the rest. With an archive, broker/archive/remote.py takes this place.
+The missing setting is an operator's mistake. The broker deletes no records of these topics and
+serves its local ones. Requests for archived records get a retriable error.
 """
 
 from __future__ import annotations
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
 
 
 class NoRemoteTier:
-    """The RemoteTier of a broker without an archive."""
-
     def __init__(self, metadata: MetadataCache) -> None:
         self._metadata = metadata
 

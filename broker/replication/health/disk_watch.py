@@ -1,7 +1,8 @@
-"""Measures this broker's disks, and reports their delays to its replicas (disk_delay.py).
+"""Measures disk latency, so that replicas on slow disks can leave the ISR (disk_delay.py).
 
-A replica's delay is the append time of its log directory, or in durable mode the sync time if that
-is longer. Delays are reported from metadata.version 27 on; older brokers cannot read them.
+A replica's *delay* is how long an append takes in its log directory. With `flush.messages=1`, the
+fsync time counts if it is longer. Followers report delays to leaders only from metadata.version 27
+on, because older brokers cannot read the reports.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ SAMPLES_PER_CHECK = 2
 
 
 class DiskWatch:
-    """Samples each log directory. Leaders with a slow replica check their ISR twice a second."""
+    """Samples the write latency of each log directory, and passes it to the replicas there."""
 
     def __init__(
         self,
@@ -44,7 +45,7 @@ class DiskWatch:
         self._histories = {one: (DelayHistory(), DelayHistory()) for one in directories}
         """Per directory: (append delays, sync delays)."""
         self._reported = dict.fromkeys(directories, (NO_DELAY, NO_DELAY))
-        """Per directory: (delay of ordinary partitions, delay of durable ones)."""
+        """Per directory: (delay for ordinary topics, delay for topics with `flush.messages=1`)."""
         self._watched: dict[Replica, None] = {}
         self._samples = 0
 
@@ -53,7 +54,7 @@ class DiskWatch:
         return NO_DELAY if log is None else self._reported[log.directory][partition.durable]
 
     def watch(self, partition: Replica) -> None:
-        """Schedule an early ISR check, because a replica has a slow disk."""
+        """Check the partition's ISR within half a second, because a replica has a slow disk."""
         self._watched[partition] = None
 
     def problems(self) -> Iterator[Problem]:
@@ -93,7 +94,7 @@ class DiskWatch:
         self._samples += 1
         if self._watched and self._samples % SAMPLES_PER_CHECK == 0:
             watched, self._watched = self._watched, {}
-            await for_each(watched, Replica.tick)  # which watches the partition again
+            await for_each(watched, Replica.tick)  # `tick` calls `watch` again if a disk stays slow
 
     def _report(self, partition: Replica, changed: set[LogDirectory]) -> None:
         if partition.log is not None and partition.log.directory in changed:

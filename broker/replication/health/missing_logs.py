@@ -1,13 +1,13 @@
-"""Replicas of undeleted topics whose folders are gone. They must not lead with an empty log.
+"""Handles replicas whose folder is gone when their topic is undeleted.
 
-A full disk or a person may remove a folder while its topic is deleted. After the undeletion, such a
-replica creates no log at first:
+The folder may have been removed by hand or to free a full disk. The replica must not lead with an
+empty log, so it creates no log at first:
 
-1. While it is in the ISR or the ELR, the broker reports it as damaged. The controller removes it
-   from both, and elects another replica.
-2. Once another broker leads, the replica begins with an empty log and copies the leader's.
-3. Without a leader it reports no log end, so the controller never elects it by itself. If an
-   operator accepts the loss by an unclean election, it leads with an empty log.
+1. While the replica is in the ISR or the ELR, the broker reports it as damaged. The controller
+   removes it from both, and elects another replica.
+2. Once another broker leads, the replica copies the leader's log.
+3. If no other broker can lead, only an operator's unclean election makes the replica lead, with an
+   empty log.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class MissingLogs:
         if key not in self.missing:
             if (
                 index >= topic.undeleted_partition_count
-                or self._node_id in info.without_directory  # the controller knows (rule 21)
+                or self._node_id in info.without_directory  # the controller knows (SAFETY rule 21)
                 or not self._unused.is_missing(topic.name, index, topic.topic_id)
             ):
                 return True
@@ -87,7 +87,6 @@ class MissingLogs:
         return False
 
     def forget(self, key: PartitionKey) -> None:
-        """Stop tracking a replica that gets a log or leaves this broker."""
         if key in self.missing:
             self.missing.remove(key)
             self._leaderless.pop(key, None)

@@ -1,19 +1,20 @@
 """Detects broken connections to live brokers, long before their replicas count as lagging.
 
-A leader sends at least one message in each keep-alive interval, and the follower responds. Messages
-on the in-sync stream therefore prove that both directions work.
+Leaders send keep-alive messages and followers respond. A broker from which nothing arrives is
+*silent*.
 
-    a follower is silent    It leaves the ISRs of the partitions that this broker leads. If too few
-                            replicas would remain, this broker resigns instead (isr_change.py).
-    a leader is silent      This broker reports the problem, and dials until that broker responds.
-                            Meanwhile that broker joins no ISR in which it is the preferred leader:
-                            it would be elected and resign, again and again.
+- A silent follower leaves the ISRs of the partitions that this broker leads. If too few replicas
+  would remain, this broker gives up the leadership instead (isr_change.py).
+- A silent leader is reported to the operator, and this broker keeps reconnecting. Meanwhile this
+  broker admits the silent one to no ISR in which it is the preferred leader. Otherwise it would
+  repeatedly be elected and have to give up the leadership.
 
-Silence is counted in this process's ticks, so a local pause or overload does not count against a
-peer. The count restarts when the peer registers again, and each new leader epoch grants followers
-the full time. It is kept per stream, so subscribing to many partitions may take any time.
+Silence is measured per broker, not per partition, and excludes time in which this process is paused
+or overloaded. The time-out restarts when the peer registers again, and for followers also in each
+new leader epoch.
 
-ISRs change only from metadata.version 27 on, because older followers send nothing while idle.
+Silence changes ISRs only from metadata.version 27 on, because older followers send nothing while
+idle.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ TICK_MS = 250
 
 
 class PeerWatch:
-    """Tracks how long each broker is silent. `is_opening` returns True while local logs open."""
+    """Tracks for how long each other broker has not responded.
+
+    `is_opening` returns whether this broker is still opening logs.
+    """
 
     def __init__(
         self,
@@ -70,7 +74,7 @@ class PeerWatch:
         """When each new leader epoch began, while its followers may still be connecting."""
 
     def on_leader(self, partition: Replica) -> None:
-        """Start the time that followers have to connect in a new leader epoch."""
+        """Start the grace period in which followers can connect to this new leader."""
         key = (partition.topic_id, partition.index)
         self._new_leaderships[key] = self._counted_ms
         self._new_leaderships.move_to_end(key)
@@ -99,7 +103,7 @@ class PeerWatch:
             await self.tick()
 
     async def tick(self) -> None:
-        """Update which brokers are silent, and notify the partitions led here."""
+        """Update which brokers are unresponsive, and pass that to the partitions led here."""
         self._counted_ms += TICK_MS
         self._note_registrations()
         has_leader_news = self._watch_leaders()
@@ -121,12 +125,12 @@ class PeerWatch:
                 self._follower_heard_ms[peer] = self._leader_heard_ms[peer] = self._counted_ms
 
     def _watch_leaders(self) -> bool:
-        """Return whether the set of silent leaders has changed."""
+        """Update the set of unresponsive leaders, and return whether it has changed."""
         now_ms, is_opening = self._counted_ms, self._is_opening()
         silent = set()
         for peer in self._broker_epochs:
-            # A silent leader is dialled also after it has resigned. Opening logs can take long, and
-            # their leaders must hear this broker meanwhile.
+            # Keep a stream even without partitions: to notice when a silent broker is back, and so
+            # that leaders do not consider this broker silent while it opens its logs.
             if peer in self._silent_leaders or is_opening:
                 self._streams.keep_open(peer)
             if not self._streams.take_silence(peer):
@@ -138,7 +142,7 @@ class PeerWatch:
         return silent != before
 
     def _watch_followers(self) -> bool:
-        """Return whether a follower has become silent."""
+        """Update the set of unresponsive followers, and return whether it has a new member."""
         is_enabled = rules_of(self._metadata.state) >= 27
         heard = self._service.take_heard()
         silent = set()
@@ -149,7 +153,7 @@ class PeerWatch:
                 silent.add(peer)
         before, self._silent_followers = self._silent_followers, frozenset(silent)
         for peer in sorted(silent - before):
-            # If the follower returns, it has to subscribe again, which ends its silent state.
+            # Closing forces the follower to subscribe again, which shows that it is back.
             if self._service.close_stream(peer):
                 logger.warning(
                     "broker %d has not responded on its replication stream for %d ms",
@@ -159,7 +163,7 @@ class PeerWatch:
         return not silent <= before
 
     def _take_settled_leaderships(self) -> list[PartitionKey]:
-        """Remove and return the partitions whose followers' time to connect has expired."""
+        """Remove and return the partitions whose grace period (`on_leader`) has expired."""
         settled = []
         for key, began_ms in self._new_leaderships.items():
             if self._counted_ms - began_ms <= self._silence_ms_max:

@@ -1,4 +1,4 @@
-"""Failed replicas, and the problems of full or offline directories."""
+"""Handles failed replicas, and reports full or offline log directories."""
 
 from __future__ import annotations
 
@@ -28,11 +28,13 @@ TOPICS_SHOWN_MAX = 3
 class ReplicaHealth:
     """Reacts to storage failures, and lists the affected replicas for the controller.
 
-    directory offline         its replicas go offline; the node stops if it was the last one
-    log damaged or unusable   that replica goes offline
-    directory full or stuck   its followers notify their leaders; reads continue
+    - If a log is unusable, its replica goes offline.
+    - If a log directory fails, all its replicas go offline. If no directory is left, `all_failed`
+      is called to stop the node.
+    - If a disk is full or hangs, its followers notify their leaders that they cannot append. Reads
+      continue.
 
-    `changed` is set when `states` may have changed. `all_failed` is called if no directory is left.
+    The event `changed` is set when the result of `states` may have changed.
     """
 
     def __init__(
@@ -87,7 +89,7 @@ class ReplicaHealth:
         self._changed.set()
 
     def look(self, partitions: Iterable[Replica] | None = None) -> None:
-        """Check for failed or full directories, and damaged logs in `partitions` (default: all)."""
+        """Check all log directories, and check `partitions` (default: all) for damaged logs."""
         self._look_at_directories()
         for partition in [*self._partitions.values()] if partitions is None else partitions:
             log = partition.log

@@ -1,4 +1,4 @@
-"""Eligible leader replicas after a crash."""
+"""Guards against a leader that has lost records in a crash."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ logger = logging.getLogger(__name__)
 
 
 class UnprovenReplicas:
-    """Replicas that are eligible to lead, but have not been in sync since this broker crashed.
+    """Tracks the eligible leader replicas that have not been in sync since this broker crashed.
 
-    If such a replica is elected while others are eligible too, it leads on probation
-    (probation.py). To resign, the broker reports the replica as offline. The controller then
-    removes it from the ISR and the ELR, and elects another one. After that, the replica is reported
-    as able again, and follows.
+    If one is elected while other replicas are eligible too, it leads *on probation*: it waits to
+    compare its log with another's (state/probation.py). If its log is shorter, the broker reports
+    it as offline until the controller has removed it from the ISR and the ELR. It then follows the
+    new leader.
 
-    `find` returns this broker's replica by topic and index, if it is open.
-    `changed` is set when `states` has changed."""
+    The event `changed` is set when the result of `states` has changed.
+    """
 
     def __init__(
         self,
@@ -43,12 +43,12 @@ class UnprovenReplicas:
         self._find = find
         self._changed = changed
         self._unproven: list[PartitionKey] | None = None
-        """The unproven replicas. None until the metadata has this process's registration."""
+        """None until this broker's current registration appears in the metadata."""
         self._resigning: set[PartitionKey] = set()
         metadata.subscribe(self._on_delta)
 
     def states(self) -> dict[PartitionKey, ReplicaState]:
-        """The resigning leaders, reported as offline so that the controller elects others."""
+        """The replicas that must stop leading, marked offline to force an election."""
         return dict.fromkeys(self._resigning, ReplicaState.OFFLINE)
 
     def _on_delta(self, _: MetadataDelta) -> None:
@@ -69,7 +69,7 @@ class UnprovenReplicas:
             self._changed.set()
 
     def _apply(self, key: PartitionKey) -> bool:
-        """Begin or end the probation of a replica. Returns whether it is still unproven."""
+        """Set or clear `Replica.probation`. Return whether the replica must still be tracked."""
         state = self._metadata.state
         info = state.partition(*key)
         if info is None:
@@ -86,7 +86,7 @@ class UnprovenReplicas:
 
     def _probation(self, replica: Replica, info: PartitionMetadata) -> Probation | None:
         if replica.log is None or replica.log.directory.stop_state is StopState.CLEAN:
-            return None  # a clean stop records the log end, and recovery compares it
+            return None  # after a clean stop, recovery itself detects a shortened log
         probation = replica.probation
         if probation is None or probation.leader_epoch != info.leader_epoch:
             now_ms = replica.host.clock.now_ms()

@@ -1,14 +1,13 @@
-"""Cleans up partition folders that no replica uses, as the metadata dictates (SAFETY rule 24).
+"""Cleans up partition folders that no replica uses (SAFETY rule 24).
 
-    the metadata says                       the folder
-    the topic is deleted                    is removed
-    the topic can be undeleted              is kept, until the topic is purged or the disk fills
-    other brokers have the partition        is set aside as stray
-    nothing                                 stays, and is reported; it is set aside as stray if
-                                            another topic needs its name
+- If the topic is permanently deleted, the folder is removed.
+- If the topic can still be undeleted, the folder is *kept*. When a disk is nearly full, kept
+  folders are removed, starting with the topic that was deleted first.
+- If the partition has moved to other brokers, the folder gets the suffix `-stray`.
+- If the metadata does not know the topic, the folder is reported to the operator. It gets the
+  suffix `-stray` only when another topic needs its name.
 
-Below metadata.version 27 deleted topics are not recorded, so all unknown folders are set aside.
-When a disk is nearly full, kept folders are removed, oldest deletion first.
+Below metadata.version 27 deleted topics are not recorded, so all unknown folders get the suffix.
 """
 
 from __future__ import annotations
@@ -30,10 +29,10 @@ if TYPE_CHECKING:
 
 SPACE_CHECK_MS: Final = 500
 CHECKS_PER_SEARCH: Final = 10
-"""While kept or unknown folders exist, rescan after this many free-space checks."""
+"""While folders of deleted or unknown topics remain, rescan after this many free-space checks."""
 MARGIN_BYTES_MIN: Final = 4 << 20
-"""Kept folders are removed when free space is within a margin of ottla.log.min.free.bytes. The
-margin is half of that setting, and at least this."""
+"""Folders kept for undeletion are removed when free space falls below ottla.log.min.free.bytes plus
+a margin. The margin is half of that setting, but at least this many bytes."""
 
 
 class Fate(Enum):
@@ -66,10 +65,10 @@ class FolderCleanup:
         self._unused = unused
         self._kept: list[UnusedFolder] = []
         self._full: set[LogDirectory] = set()
-        """The directories that refused appends at the last search."""
+        """The directories that refused appends before the last scan."""
 
     async def run(self) -> None:
-        """Run until cancelled. The metadata must have caught up."""
+        """Run until cancelled. Call this only once the broker's metadata is up to date."""
         loop = asyncio.get_running_loop()
         self._unused.on_displaced = partial(loop.call_soon_threadsafe, self.is_due.set)
         try:
@@ -115,7 +114,7 @@ class FolderCleanup:
                 assert_never(fate)
 
     async def _watch_space(self) -> None:
-        """Until the next scan is due, remove kept folders from nearly full disks."""
+        """Until the next scan, free nearly full disks by removing the folders of deleted topics."""
         if not self._kept and not self._unused.unknown:
             await self.is_due.wait()
             return
@@ -134,7 +133,7 @@ class FolderCleanup:
         self._full = full - self._full
 
     async def _remove_oldest(self, directory: LogDirectory) -> bool:
-        """Remove the kept folders of the topic deleted first. Return whether there were any."""
+        """Remove the folders of the topic that was deleted first. Return whether there were any."""
         topic_ids = {folder.topic_id for folder in self._kept if folder.directory is directory}
         oldest = next((i for i in self._metadata.state.deleted_partitions if i in topic_ids), None)
         doomed = {f for f in self._kept if f.topic_id == oldest and f.directory is directory}

@@ -1,4 +1,4 @@
-"""The logs of replicas that a reassignment has removed, while a repair may still need them."""
+"""The logs of replicas that a reassignment has removed from this broker."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ if TYPE_CHECKING:
 
 
 class LeavingLogs:
-    """Keeps the logs of removed replicas open until broker/repair/handover.py is done with them.
+    """Keeps a removed replica's log open while the leader may need it to repair its own log.
 
-    `clean_up` is called if a folder remains.
+    broker/repair/handover.py decides for how long. `clean_up` is called when a log is closed but
+    not deleted.
     """
 
     def __init__(self, logs: LogManager, clean_up: Callable[[], object]) -> None:
         self.on_kept: Callable[[Log, bool], object] | None = None
-        """Called with (log, is_copied) for each log that is kept."""
+        """Called with the arguments of `keep` for each log that stays open."""
         self._logs = logs
         self._clean_up = clean_up
         self._kept: dict[PartitionKey, Log] = {}
@@ -31,7 +32,10 @@ class LeavingLogs:
         return self._kept.get(key)
 
     def keep(self, log: Log, *, is_copied: bool) -> bool:
-        """Return whether the log stays open. `is_copied`: the reassignment has added a replica."""
+        """Keep the log open if a repair could use it, and return whether it is kept.
+
+        `is_copied` means that a new replica has copied the leader's whole log.
+        """
         if self.on_kept is None or not log.usable or log.log_start_offset == log.log_end_offset:
             return False
         self._kept[log.topic_id, log.partition] = log
@@ -44,7 +48,7 @@ class LeavingLogs:
             self._logs.delete_log(log.topic_id, log.partition, why)
 
     def release(self, log: Log) -> None:
-        """Close the log. Its folder is kept, as stray unless the replica is assigned again."""
+        """Close the log without deleting it. FolderCleanup handles its folder."""
         if self._forget(log):
             self._logs.release_log(log.topic_id, log.partition)
             self._clean_up()

@@ -27,9 +27,9 @@ logger = logging.getLogger(__name__)
 PartitionKey: TypeAlias = tuple[Uuid, int]
 
 BATCH_LOGS_MAX = 64
-"""The most logs that the thread opens before handing them to the event loop."""
+"""The most logs that the worker thread opens before handing them to the event loop."""
 BATCH_SCANNED_BYTES_MAX = 1 << 20
-"""After a recovery that scans more, the opened logs are handed over without waiting for others."""
+"""If a log's recovery scans more bytes than this, the logs opened so far start serving at once."""
 
 
 class ReplicaHost(Protocol):
@@ -57,32 +57,28 @@ class ReplicaHost(Protocol):
         ...
 
     def let_go(self, key: PartitionKey) -> None:
-        """Forget a replica whose log is about to be opened again, if there is one."""
+        """Stop and forget the partition's current replica, if any, so that it can be replaced."""
         ...
 
 
 class ReplicaLogs:
-    """Opens this broker's logs, and replaces those that are damaged.
+    """Opens this broker's logs in a worker thread, and replaces those that are damaged.
 
-    A damaged log is replaced only after the controller knows of the loss and another broker leads.
-    Its folder is renamed, never deleted. If no other replica has all data, nothing changes until an
-    operator accepts the loss.
+    A log that cannot be used is reported to the controller in one of three states:
 
-    A worker thread opens the logs one by one; all state belongs to the event loop. Failures are
-    reported to the controller (broker.control.replica_reports):
+    - Full: disk space or file descriptors ran out, or the disk hangs. Opening is retried.
+    - Offline: the log directory failed. This lasts until a restart.
+    - Damaged: the log lacks synced data or its first segments, or it has committed records that the
+      leader lacks (it has *diverged*).
 
-        full      no space, no descriptor, or a hanging disk   retried periodically
-        offline   the log directory failed                     lasts until a restart
-        damaged   synced data is missing                       copied from the leader
+    A damaged log is copied again only once the controller knows of the damage and another broker
+    leads. Otherwise the empty replacement could be elected. The old folder is renamed, never
+    deleted. If no other replica has all data, nothing changes until an operator accepts the loss.
 
-    A log also counts as damaged if its first segments were removed, or if it has committed records
-    that the leader lacks (*diverged*). This keeps its empty replacement from being elected. If the
-    leader is gone by then, the log is kept.
+    While a topic is restored from the archive, a replica is *unseeded* until
+    broker/archive/seeding.py has built its folder. Other logs open meanwhile.
 
-    A replica of a topic being restored is *unseeded*: it has no log until broker/archive/seeding.py
-    has built its folder. Other logs do not wait for it.
-
-    `idle` is called when the queue becomes empty.
+    Only the event loop changes this object. `idle` is called when no log is left to open.
     """
 
     def __init__(
@@ -91,10 +87,10 @@ class ReplicaLogs:
         self.failed: dict[PartitionKey, ReplicaState] = {}
         """Replicas without a usable log, and why."""
         self.without_descriptors: dict[PartitionKey, str] = {}
-        """The error of each log that lacks only a file descriptor."""
+        """The error message for each log that failed to open because file descriptors ran out."""
         self.unseeded: dict[PartitionKey, None] = {}
         self.on_unseeded: Callable[[PartitionKey], object] | None = None
-        """Called when a replica joins or leaves `unseeded`. None without an archive."""
+        """Called when a replica starts or stops waiting to be restored. None without an archive."""
         self._without_seed: set[PartitionKey] = set()
         """Replicas of restored topics that begin empty."""
         self._node_id = node_id
@@ -108,8 +104,8 @@ class ReplicaLogs:
         self._anew: set[PartitionKey] = set()
         self._hopeless: set[PartitionKey] = set()
         self._diverged: dict[PartitionKey, str | None] = {}
-        """Readable logs to replace once another broker leads, with the suffix for the old folder.
-        With None, the replica only leaves the ISR and keeps its log."""
+        """Readable logs to replace once another broker leads. The value is the suffix for the old
+        folder, or None if the replica keeps its log and only leaves the ISR."""
         self._given_up: set[PartitionKey] = set()
         """Damaged replicas that lead because an operator has accepted the loss."""
 
@@ -123,7 +119,6 @@ class ReplicaLogs:
         return bool(self._internal or self._queue)
 
     def queue(self, key: PartitionKey) -> None:
-        """Queue a log for opening."""
         if key in self.unseeded:
             return
         topic = self._host.wanted(key)
@@ -132,25 +127,27 @@ class ReplicaLogs:
         self._queued.set()
 
     def note_stalled(self, key: PartitionKey) -> None:
-        """Report a replica whose restore has stalled as full, so that another one is elected."""
+        """Report a stalled restore to the controller as FULL, so that it elects another replica."""
         if key not in self.failed:
             self.failed[key] = ReplicaState.FULL
             self._host.report_failed()
 
     def seeded(self, key: PartitionKey, *, is_empty: bool = False) -> None:
-        """Open a restored replica's log: its folder is ready, or it may begin empty."""
+        """Queue a restored replica's log for opening. `is_empty` allows creating an empty log."""
         del self.unseeded[key]
         if is_empty:
             self._without_seed.add(key)
         self.queue(key)
 
     def note_diverged(self, key: PartitionKey, ending: str | None = DIVERGED_ENDING) -> None:
-        """Report the replica as damaged. Its log is replaced unless `ending` is None."""
+        """Mark the replica as damaged, so that its log is replaced.
+
+        The old folder gets the suffix `ending`. If `ending` is None, the replica keeps its log.
+        """
         self.failed[key] = ReplicaState.DAMAGED
         self._diverged[key] = ending
 
     def forget(self, key: PartitionKey) -> None:
-        """Clear the replica's failure and restore state."""
         self.failed.pop(key, None)
         self.without_descriptors.pop(key, None)
         self._anew.discard(key)
@@ -218,13 +215,12 @@ class ReplicaLogs:
         if outcome.lost_its_end:
             outcome.lost_its_end = False
             if len(topic.partitions[index].replicas) > 1:
-                # It may lack acknowledged records, so it must catch up before it may lead.
+                # The replica may lack acknowledged records, so it must catch up before it leads.
                 self.note_diverged(key, None)
                 return None
         return outcome
 
     async def run(self) -> None:
-        """Open queued logs until cancelled."""
         while True:
             await self._queued.wait()
             self._queued.clear()
@@ -233,7 +229,7 @@ class ReplicaLogs:
             self._idle()
 
     def try_full_again(self) -> None:
-        """Queue the logs for which there was no space or no descriptor."""
+        """Retry the logs that failed to open for lack of disk space or file descriptors."""
         for key, state in self.failed.items():
             if state is ReplicaState.FULL:
                 self.queue(key)
@@ -282,7 +278,7 @@ class ReplicaLogs:
             topic = self._host.wanted(key)
             is_damaged = self.failed.get(key) is ReplicaState.DAMAGED or key in self._given_up
             if is_damaged and batch:
-                break  # first in its batch, or it might be put aside and then not be opened
+                break  # a batch can end early, so only its first log is sure to open after a rename
             if topic is None or (is_damaged and not await self._put_aside(topic, key)):
                 del queue[key]
             else:
@@ -301,7 +297,7 @@ class ReplicaLogs:
             del queue[key]
 
     def _note_unseeded(self, topic: TopicMetadata, key: PartitionKey) -> None:
-        self.forget(key)  # also that it was damaged, or the new folder would be put aside too
+        self.forget(key)  # if it stayed marked as damaged, the restored folder would be renamed
         if self._host.wanted(key) is None:
             return
         self._host.let_go(key)
@@ -362,7 +358,7 @@ class ReplicaLogs:
 def _open_some(
     openers: list[Callable[[], Log | Exception]], cancelled: threading.Event
 ) -> list[Log | Exception]:
-    """Open at least one log, blocking. Stop after an error, a long recovery or a cancellation."""
+    """Open logs in order. Stop early after an error, a long recovery or a cancellation. Blocks."""
     outcomes = []
     for opener in openers:
         outcome = opener()
