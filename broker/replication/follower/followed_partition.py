@@ -24,14 +24,15 @@ class Diverged(Exception):
 class FollowedPartition:
     """Applies the leader's batches and truncations to a follower's log.
 
-    The log is never truncated below its own high watermark (SAFETY rule 22). If the leader's
-    history requires that, the replica goes offline and its log is set aside (replica_logs.py).
+    The log is never truncated below its own high watermark (SAFETY rule 22). If matching the
+    leader's log would require that, the replica goes offline and its log is kept in a renamed
+    folder (replica_logs.py).
 
-    The caller must pass only data of the current leader epoch. Log errors are ProtocolErrors:
-    KAFKA_STORAGE_ERROR for a full or failed disk.
+    The caller must pass only data of the current leader epoch. A full or failed disk raises
+    KAFKA_STORAGE_ERROR.
 
-    FollowerSession sets at most one of `request` (subscribing), `subscription` (streaming) and
-    `retry_at_ms` (paused).
+    At most one of these is set: `request` while subscribing, `subscription` while receiving data,
+    and `retry_at_ms` while paused.
     """
 
     __slots__ = (
@@ -54,7 +55,7 @@ class FollowedPartition:
         self.retry_at_ms: int | None = None
         self.backoff = backoff
         self.rounds = 0
-        """Truncations since the last subscription."""
+        """The number of truncations since the leader last accepted a subscription."""
         self.unacknowledged = False
         self.acknowledged: int | None = None
         self.reported_disk = NO_DELAY
@@ -64,7 +65,6 @@ class FollowedPartition:
 
     @property
     def saved_log_start_offset(self) -> int:
-        """The log start offset as saved on disk."""
         return self.partition.machine.low_watermark.saved
 
     def describe(self, broker_epoch: int) -> Subscribe:
@@ -85,7 +85,7 @@ class FollowedPartition:
     def append(
         self, position: int, batches: memoryview, high_watermark: int, log_start_offset: int
     ) -> bool:
-        """Append whole batches that start at `position`, and note the leader's state.
+        """Append batches at offset `position`, and store the other two offsets in `leader_state`.
 
         Return False if `position` is not the log end offset. Raises DecodeError or ProtocolError
         for invalid batches, or KAFKA_STORAGE_ERROR.
@@ -127,16 +127,16 @@ class FollowedPartition:
             partition.request_flush()
 
     def apply_leader_state(self, high_watermark: int, log_start_offset: int) -> None:
-        """Adopt the leader's high watermark and log start offset, as far as this log is written.
+        """Adopt the leader's high watermark and log start offset, capped at the written log end.
 
-        The log start offset can be higher here, because retention also deletes on followers.
+        The follower's log start offset can exceed the leader's, since followers also run retention.
         """
         partition = self.partition
         machine, log = partition.machine, partition.usable_log
         self.leader_state = (high_watermark, log_start_offset)
         if machine.on_leader_state(high_watermark, log.written_end_offset):
             partition.moved()
-            log = partition.usable_log  # a reader that woke up can have found the log damaged
+            log = partition.usable_log  # a fetch woken by `moved` may have found the log damaged
         start_offset = min(log_start_offset, log.written_end_offset)
         if start_offset > log.log_start_offset:
             logger.info(
@@ -151,7 +151,10 @@ class FollowedPartition:
             partition.host.save_log_start(partition)
 
     def truncate(self, diverging: Diverging) -> None:
-        """Truncate by leader epoch (KIP-101, KIP-279). Raises Diverged to keep committed data."""
+        """Truncate by leader epoch (KIP-101, KIP-279).
+
+        Raises Diverged instead if that could remove committed records.
+        """
         partition = self.partition
         log = partition.usable_log
         end = log.log_end_offset
@@ -181,7 +184,7 @@ class FollowedPartition:
     def reset(self, log_start_offset: int) -> None:
         """Empty the log and restart it at the leader's log start offset.
 
-        Raises Diverged if a record from there on may be committed. The leader has deleted the rest.
+        Raises Diverged instead if a record at or above that offset may be committed.
         """
         partition = self.partition
         log = partition.usable_log
@@ -202,9 +205,11 @@ class FollowedPartition:
         partition.truncated()
 
     def replace_outdated(self, log_start_offset: int, *, keeps_copy: bool) -> None:
-        """Replace a log that has missed tombstones or markers with an empty one.
+        """Empty the log so that it is copied again. This is needed if the leader's compaction has
+        removed tombstones or transaction markers that this follower never received.
 
-        With `keeps_copy`, the controller is informed first, and the old log is set aside.
+        With `keeps_copy`, the replica is first reported to the controller as damaged, and the old
+        log is kept in a renamed folder.
         """
         partition = self.partition
         log = partition.usable_log
@@ -220,7 +225,7 @@ class FollowedPartition:
             partition.host.log_diverged(partition)
             return
         try:
-            log.note_clean_offset(0)  # first, so that the reset commits it
+            log.note_clean_offset(0)  # first, because `reset_to` saves the checkpoints
             log.reset_to(log_start_offset)
         except ProtocolError as error:
             partition.note_failure(error)

@@ -1,4 +1,4 @@
-"""The follower's state machine of a replication stream."""
+"""The follower's end of a replication stream."""
 
 from __future__ import annotations
 
@@ -27,11 +27,12 @@ logger = logging.getLogger(__name__)
 
 RETRY_MS_MAX = 1_000
 STORAGE_RETRY_MS = 5_000
-"""The pause after a failed append, unless the disk is full."""
+"""How long a partition waits to subscribe again after a storage error other than a full disk."""
 REQUESTS_MAX = 250
-"""The limit on open SUBSCRIBE requests. Thousands at once would stall both event loops."""
+"""The limit on pending SUBSCRIBE requests. Thousands at once would stall leader and follower."""
 ROUNDS_MAX = 1_000
-"""The limit on consecutive truncations. Each drops at least an epoch, so more indicate a bug."""
+"""The limit on consecutive truncations of one log. Each removes a leader epoch, so needing more
+than this indicates a bug."""
 
 PartitionKey: TypeAlias = tuple[Uuid, int]
 
@@ -39,26 +40,27 @@ PartitionKey: TypeAlias = tuple[Uuid, int]
 class FollowerSession:
     """The follower's protocol logic for one replication stream, without network I/O.
 
-    The follower appends only at its log end offset, and acknowledges only written data (in durable
-    mode: synced data). It ignores frames of unknown subscriptions (SAFETY rule 10).
+    The follower appends only at its log end offset. It acknowledges data only after the write, or
+    after the fsync if flush.messages=1. It ignores frames of unknown subscriptions (SAFETY rule
+    10).
 
-    Each partition cycles through these states:
+    Each partition is in one of three states:
 
-        ASKING ──subscribed──▶ STREAMING ──cancelled, gap, error──▶ PAUSED ──retry_at──▶ ASKING
-          │ ▲                                                          ▲
-          │ └──── diverging: cut by epoch; reset: start anew ────┐     │
-          └──────────────────────────────────────────────────────┴─refused
+    - Subscribing: if the leader reports that the logs differ, the follower truncates and retries.
+    - Streaming: the leader has accepted the subscription and sends data.
+    - Paused: after a refusal, cancellation or error, the follower waits to subscribe again.
 
-    A follower with a full disk leaves the ISR, but subscribes periodically without receiving data.
-    It thus truncates, and learns the high watermark and the log start offset, which retention and
-    DeleteRecords need to free the disk.
+    A follower with a full disk leaves the ISR and receives no data. It still subscribes
+    periodically, to truncate and to learn the high watermark and the log start offset. Retention
+    and DeleteRecords need those offsets to free space.
 
-    A throttled replica (KIP-73) delays its acknowledgements while it catches up. The leader then
-    runs out of credit for it, while other partitions continue.
+    A throttled replica (KIP-73) delays its acknowledgements while it catches up. Flow control then
+    slows that partition, while the others continue.
 
-    `wake` schedules a call of `next_message`, and `flush` makes it now. `elsewhere` moves a
-    partition to the other stream. Both streams share the ascending numbers of `requests`, and all
-    streams of this broker share `throttle`.
+    - `wake` schedules a call of `next_message`, and `flush` calls it at once.
+    - `elsewhere` moves a partition between the in-sync and catch-up streams.
+    - `requests` yields ascending request numbers, shared by both streams.
+    - `throttle` is shared by all streams of this broker.
     """
 
     def __init__(
@@ -82,13 +84,14 @@ class FollowerSession:
         self._wake = wake
         self._flush = flush
         self._lone: FollowedPartition | None = None
-        """The partition being written inline. It acknowledges at once, as no other is expected."""
+        """The partition being written by `write_if_alone`. Its acknowledgement is sent at once,
+        since there are no others to batch it with."""
         self._followed: dict[PartitionKey, FollowedPartition] = {}
         self._requests: dict[int, FollowedPartition] = {}
         self._streaming: dict[int, FollowedPartition] = {}
         self._paused: dict[FollowedPartition, None] = {}
         self._unasked: OrderedDict[FollowedPartition, None] = OrderedDict()
-        """Partitions that wait until fewer than REQUESTS_MAX requests are open."""
+        """Partitions that subscribe once fewer than REQUESTS_MAX requests are pending."""
         self._unwritten: dict[FollowedPartition, None] = {}
         """Partitions that subscribe once their queued writes are done."""
         self._unacknowledged: list[FollowedPartition] = []
@@ -117,7 +120,7 @@ class FollowerSession:
         self._ask(followed)
 
     def leave_full(self) -> None:
-        """Pause the partitions on full disks, and notify the leader so that it does not wait."""
+        """Pause the partitions on full disks, and report to the leader that they cannot append."""
         for followed in [*self._followed.values()]:
             if not followed.partition.full:
                 continue
@@ -164,7 +167,8 @@ class FollowerSession:
             self._ask_more()
         idle_ms = self._clock.now_ms() - self._sent_ms
         if not self._out and idle_ms >= self._settings.keepalive_ms // 2:
-            # A response, not a timer: it proves to the leader that both directions work.
+            # Sent only in response, so the heartbeat proves to the leader that both directions
+            # work.
             self._tell(frames.frame(frames.HEARTBEAT, 0))
 
     def _data(self, followed: FollowedPartition, body: memoryview) -> None:
@@ -239,7 +243,10 @@ class FollowerSession:
             self._note_progress(followed)
 
     def _outdated(self, followed: FollowedPartition, leader_log: LeaderLog, log_start: int) -> None:
-        """Replace a log that may have missed a tombstone or marker, once safe (compaction.py)."""
+        """Empty a log that may have missed a tombstone or transaction marker (compaction.py).
+
+        Wait if the leader's log may be damaged, or if writes are still queued here.
+        """
         self._leave(followed, tell=True)
         if leader_log.may_have_damage:
             self._pause(followed, RETRY_MS_MAX, tell=False)
@@ -314,7 +321,7 @@ class FollowerSession:
         return True
 
     def _failed(self, followed: FollowedPartition, error: ProtocolError | DecodeError) -> None:
-        """Pause after a log error. The leader must not wait for this replica (SAFETY rule 9)."""
+        """Unsubscribe and pause after a log error, so that commits continue (SAFETY rule 9)."""
         if not isinstance(error, DiskFull):  # the directory logs a full disk once
             logger.warning(
                 "cannot follow %r from broker %d: %s", followed.partition, self.leader_id, error
@@ -328,7 +335,7 @@ class FollowerSession:
     def _cannot_append(self, followed: FollowedPartition) -> None:
         code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
         self._tell(frames.frame(frames.CANNOT_APPEND, followed.subscription or 0, code))
-        # On a full disk, at most a thousand partitions ask in each second.
+        # Wait 1 ms per partition, so that a full disk causes at most 1,000 retries a second.
         full_ms = max(RETRY_MS_MAX, len(self._followed))
         self._pause(followed, full_ms if followed.partition.full else STORAGE_RETRY_MS, tell=False)
 
@@ -343,7 +350,10 @@ class FollowerSession:
         return message
 
     def note_written(self, partition: Replica, has_dropped: bool = False) -> None:
-        """Acknowledge newly written or synced data. `has_dropped`: the disk refused the rest."""
+        """Acknowledge newly written or synced data.
+
+        `has_dropped` means that queued batches could not be written, which pauses the partition.
+        """
         followed = self._followed.get((partition.topic_id, partition.index))
         if followed is None:
             return
@@ -435,13 +445,15 @@ class FollowerSession:
         broker_epoch = self._broker_epoch()
         partition = followed.partition
         if broker_epoch is None or (
-            # Until the controller knows of the full disk, the leader would count on this replica.
+            # With a full disk, subscribe only once the metadata lists this replica as full and
+            # outside the ISR. Otherwise the leader would wait for its acknowledgements.
             partition.full and not partition.machine.is_out_as_full(self._settings.node_id)
         ):
             self._pause(followed, RETRY_MS_MAX, tell=False)
             return
         followed.reported_disk = partition.host.disk_delay(partition)
-        # The leader counts the log end that it receives, unless it learns that the disk is slow.
+        # Finish queued writes first: the leader treats the log end offset in SUBSCRIBE as written,
+        # unless the request reports a slow disk.
         if _is_writing(partition) and (
             followed.reported_disk.now_ms < SLOW_MS or partition.usable_log.writes.has_slow_steps
         ):
@@ -463,7 +475,7 @@ class FollowerSession:
         self._paused[followed] = None
 
     def _leave(self, followed: FollowedPartition, *, tell: bool) -> None:
-        """Clear the partition's request, subscription or pause. `tell` sends UNSUBSCRIBE."""
+        """End the partition's request, subscription or pause. Send UNSUBSCRIBE only if `tell`."""
         if followed.request is not None:
             self._requests.pop(followed.request, None)
             followed.request = None

@@ -41,8 +41,8 @@ SILENT_KEEPALIVES_MAX = 10
 class FollowerStream:
     """Maintains one stream to a leader.
 
-    `address` returns the leader's address and `broker_epoch` this broker's epoch, or None while
-    unknown. FollowerSession describes `requests`, `elsewhere` and `throttle`.
+    `address` returns the leader's address, and `broker_epoch` this broker's epoch. Each returns
+    None while its value is unknown. See FollowerSession for `requests`, `elsewhere` and `throttle`.
     """
 
     def __init__(
@@ -140,7 +140,7 @@ class FollowerStream:
             except StreamClosed as closed:
                 task = asyncio.current_task()
                 if task is not None and task.cancelling():
-                    # A cancellation that ends the call can come back as its error.
+                    # Cancelling this task can surface as StreamClosed.
                     raise asyncio.CancelledError from closed
                 if str(closed) != complained:
                     complained = str(closed)
@@ -314,28 +314,25 @@ class FollowerStreams:
         return stream
 
     def keep_open(self, leader_id: int) -> None:
-        """Keep an in-sync stream to this broker for a while, even without partitions."""
+        """Keep an in-sync stream to `leader_id` open for `idle_ms_max`, even without partitions."""
         self._stream_to(leader_id, catch_up=False).keep_open()
 
     def take_silence(self, leader_id: int) -> bool:
-        """Return whether an in-sync stream to this broker received nothing since the last call."""
+        """Whether the in-sync stream to `leader_id` has received nothing since the last call."""
         stream = self._streams.get((leader_id, False))
         return stream is not None and stream.take_silence()
 
     def unfollow(self, key: PartitionKey) -> None:
-        """Stop replicating a partition, if it is followed."""
         target = self._followed.pop(key, None)
         if target is not None:
             self._streams[target[0], self._on.pop(key)].unfollow(key)
 
     def redial(self, leader_id: int) -> None:
-        """Skip the reconnect back-off of the streams to this leader."""
         for (leader, _), stream in self._streams.items():
             if leader == leader_id:
                 stream.redial()
 
     def leave_full(self) -> None:
-        """Pause the partitions on full disks, and notify their leaders."""
         for stream in self._streams.values():
             stream.leave_full()
 

@@ -1,7 +1,7 @@
 """Reads log data for followers in threads, so that the event loop never waits for the disk.
 
 Only data outside the page cache needs a thread. The thread also prefetches the following bytes,
-because the next look-up scans batch headers there.
+which the leader scans to find the next batches.
 """
 
 from __future__ import annotations
@@ -28,9 +28,7 @@ Done = Callable[[bytes | OSError], None]
 class SliceReader(Protocol):
     """Reads log slices for a LeaderSession."""
 
-    def is_cached(self, found: LogSlice) -> bool:
-        """Whether the slice is in the page cache."""
-        ...
+    def is_cached(self, found: LogSlice) -> bool: ...
 
     def read(self, found: LogSlice, done: Done) -> None:
         """Read in the background, then call `done` on the loop with the bytes or the error."""
@@ -50,7 +48,7 @@ class ColdReads:
         except io.UnsupportedOperation:
             return True  # a file in memory
         except OSError:
-            return False  # reading it meets the same error
+            return False  # `read` will report the error
 
     def read(self, found: LogSlice, done: Done) -> None:
         """Read in a thread. After `close` this does nothing, since the streams are ending."""

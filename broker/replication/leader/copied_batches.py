@@ -1,7 +1,7 @@
-"""How the leader of a mirrored partition changes its log. broker/mirror decides what it appends.
+"""Log operations for the leader of a partition that broker/mirror copies from another cluster.
 
-The batches keep the offsets of another cluster, and none of the topic's rules for producers apply.
-Followers replicate them like any others. All functions raise like `Replica.check_leader`.
+The batches keep their source offsets, and bypass the topic's rules for producers. Followers
+replicate them as usual. All functions raise the errors of `Replica.check_leader`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ logger = logging.getLogger(__name__)
 def append_copied(partition: Replica, batches: bytearray, record_count: int) -> None:
     """Append batches that have this leader's epoch and continue its log without a gap.
 
-    The log keeps `batches`. Also raises the errors of `Log.append_as_follower`.
+    The caller must not change `batches` afterwards. Raises the errors of `Log.append_as_follower`.
     """
     partition.check_leader(-1)
     log, view = partition.usable_log, memoryview(batches)
@@ -32,14 +32,14 @@ def append_copied(partition: Replica, batches: bytearray, record_count: int) -> 
     try:
         log.append_as_follower(view)
     except ProtocolError as error:
-        log.begin_epoch(partition.leader_epoch, log.log_end_offset)  # an empty one was forgotten
+        log.begin_epoch(partition.leader_epoch, log.log_end_offset)  # appends drop an empty epoch
         partition.written()  # the disk may have accepted the first batches
         partition.note_failure(error)
         raise
     partition.traffic.bytes_in += len(view)
     partition.traffic.records_in += record_count
     partition.feed.appended(base_offset, log.log_end_offset, view)
-    partition.feed.recent.clear()  # a copied marker may abort records from before the mirror
+    partition.feed.recent.clear()  # a copied marker may abort records that predate mirroring
     if partition.flush_due:
         partition.request_flush()
     if not log.directory.writer.is_running:

@@ -1,4 +1,4 @@
-"""The leader's state machine of a replication stream."""
+"""The leader's end of a replication stream."""
 
 from __future__ import annotations
 
@@ -29,22 +29,24 @@ from storage.vfs import NotCached, from_cache
 logger = logging.getLogger(__name__)
 
 COLD_READS_MAX = 4
-"""Concurrent disk reads per stream. Each reads up to one message, or one larger batch."""
+"""The limit on concurrent disk reads per stream. Each reads up to `message_bytes`, or one larger
+batch."""
 
 
 class LeaderSession:
     """The leader's protocol logic for one replication stream, without network I/O.
 
-    The offsets that a follower reports are valid only during its session (SAFETY rule 10). The
-    session responds to SUBSCRIBE requests and packs the batches of many partitions into each
-    message. It redirects subscriptions that belong on the follower's other stream (SAFETY rule 11).
-    service.py runs it on gRPC, the simulation on a virtual network.
+    The session responds to a follower's SUBSCRIBE requests, and packs the batches of many
+    partitions into each message. It moves partitions between the follower's in-sync and catch-up
+    streams (SAFETY rule 11). The offsets that the follower reports expire with the session (rule
+    10).
 
-    Bounds: `subscriptions_max` partitions, each with `partition_credit_bytes` plus one batch in
-    flight. send_queue.py orders, throttles and bounds the stream as a whole.
+    A session serves at most `subscriptions_max` partitions. Each may have `partition_credit_bytes`
+    plus one batch unacknowledged. send_queue.py limits the stream as a whole.
 
-    `find` returns a partition or raises ProtocolError. `wake` schedules a call of `next_message`;
-    it runs often and must be cheap. `flush` makes that call now.
+    - `find` returns a partition or raises ProtocolError.
+    - `wake` schedules a call of `next_message`, and must be cheap.
+    - `flush` calls `next_message` at once.
     """
 
     def __init__(
@@ -121,7 +123,7 @@ class LeaderSession:
                     subscription.disk_reported(delay)
                     if subscription.slow != was_slow:
                         self._queue.speed_changed(subscription)
-        self._queue.wake_if_waiting()  # acknowledgements free credit
+        self._queue.wake_if_waiting()  # acknowledgements may allow more data to be sent
 
     def _subscribe(self, request: int, ask: Subscribe) -> None:
         try:
@@ -161,7 +163,8 @@ class LeaderSession:
             body += frames.LEADER_LOG.pack(*described)
         self._tell(frames.frame(frames.SUBSCRIBED, request, body))
         if partition.machine.is_out_as_full(self.follower_id):
-            # The follower needs only the two offsets, to free space. Commits must not wait for it.
+            # SUBSCRIBED has the offsets that the follower needs to free disk space. Cancel at once,
+            # so that the high watermark does not wait for this follower.
             code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
             self._tell(frames.frame(frames.CANCELLED, number, code))
             subscription.reported_full(ask.log_start_offset)
@@ -212,7 +215,6 @@ class LeaderSession:
     # ---- from the partitions
 
     def appended(self, subscription: Subscription, size: int) -> None:
-        """The leader appended `size` bytes to the subscription's partition."""
         self._queue.appended(subscription, size)
 
     def mark_state(self, subscription: Subscription) -> None:
@@ -257,11 +259,11 @@ class LeaderSession:
 
     @property
     def is_gathering(self) -> bool:
-        """Whether data is lingering, so that `next_message` is due again in ARRIVAL_MS_MAX."""
+        """Whether data is held back for batching. If so, call `next_message` in ARRIVAL_MS_MAX."""
         return self._queue.is_gathering
 
     def next_message(self) -> list[Buffer] | None:
-        """Return the next message's buffers, or None: up to `message_bytes` plus one batch."""
+        """Return the next message, if any. It has at most `message_bytes` plus one batch."""
         parts: list[Buffer] = []
         if self._control:  # first, since SUBSCRIBED must precede its DATA
             self._add_control(parts)
@@ -280,7 +282,7 @@ class LeaderSession:
         self._control.clear()
 
     def _add_data(self, parts: list[Buffer], subscription: Subscription, available: int) -> int:
-        """Add a DATA frame if there is data and credit. Return the size of its batches."""
+        """Add a DATA frame to `parts` if flow control allows. Return the size of its batches."""
         partition = subscription.partition
         position = subscription.position
         share = self._partition_credit_bytes - subscription.in_flight_bytes
@@ -289,7 +291,7 @@ class LeaderSession:
             and share <= 0
             and position < partition.machine.log_end_offset
         ):
-            return 0  # an acknowledgement queues it again
+            return 0  # the next acknowledgement requeues the subscription
         try:
             found = self._find_data(subscription, min(available, share))
         except NotRepaired as error:
@@ -337,9 +339,9 @@ class LeaderSession:
             self._queue.add(subscription)
 
     def _go_on_throttled(self, subscription: Subscription) -> None:
-        """Requeue a throttled follower, or switch its stream at once if it has caught up.
+        """Move a throttled follower to the in-sync stream if it has caught up, or else requeue it.
 
-        Its next turn can be far off.
+        This runs right after a send, because the throttle can delay the next send for long.
         """
         try:
             arrived = subscription.has_arrived()
@@ -390,7 +392,10 @@ class LeaderSession:
     def _read_cold(
         self, subscription: Subscription, found: LogSlice, *, is_for_look_up: bool
     ) -> None:
-        """Read in a thread: batches to send, or bytes that a look-up needs in the page cache."""
+        """Read `found` in a thread, then requeue the subscription.
+
+        With `is_for_look_up`, the read only fills the page cache for an offset look-up.
+        """
         if self._cold_reads >= COLD_READS_MAX:
             self._queue.add(subscription, wakes=False)  # woken when another read ends
             return

@@ -24,8 +24,8 @@ HIGH_WATERMARK = -1
 def check_deletion(partition: Replica, offset: int) -> int:
     """Validate a DeleteRecords request, and return the offset below which to delete.
 
-    Raises POLICY_VIOLATION for a compact-only topic, OFFSET_OUT_OF_RANGE for an offset outside [0,
-    high watermark], NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
+    Raises POLICY_VIOLATION for a compact-only topic, and OFFSET_OUT_OF_RANGE for an offset outside
+    [0, high watermark]. Can also raise NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
     """
     partition.check_leader(-1)
     log = partition.usable_log
@@ -46,7 +46,8 @@ def check_deletion(partition: Replica, offset: int) -> int:
 
 
 def needs_floor(partition: Replica) -> bool:
-    """Whether a deletion must be stored in the metadata first, to hide archived records too."""
+    """Whether the new log start offset must first be stored in the cluster metadata. Tiered topics
+    need this to hide their archived records too."""
     log = partition.usable_log
     return log.config.is_tiered or partition.host.remote_tier.is_tiered(log)
 

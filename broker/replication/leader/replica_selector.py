@@ -1,7 +1,7 @@
 """Chooses the replica from which a consumer should read (KIP-392).
 
-Candidates are in-sync replicas in the consumer's rack that have the offset. The leader is
-preferred, then the longest log. Without a candidate, the leader serves.
+A candidate must be in sync, be in the consumer's rack, and have the fetch offset. The leader serves
+if it is a candidate or if there is none. Otherwise the candidate with the longest log serves.
 """
 
 from __future__ import annotations

@@ -13,41 +13,41 @@ from broker.replication.throttle import Throttle
 from ottla.core.clock import Clock
 
 GATHER_BYTES: Final = 128 * 1024
-"""A stream with this many unsent bytes does not wait for an acknowledgement."""
+"""A stream stops holding data back for batching once it has this many unsent bytes."""
 UNAWAITED_BYTES: Final = 512 * 1024
-"""A partition without acks=all producers lingers for up to this many bytes."""
+"""If no acks=all producer waits, a partition may collect this many bytes before it sends."""
 LATE_MS: Final = 3
-"""A round trip this much longer than the shortest is late, and indicates a busy broker."""
+"""An acknowledgement is *late* if it takes this much longer than the stream's shortest round trip.
+That indicates a busy broker."""
 QUIET_BYTES: Final = 8 * 1024
-"""A smaller frame never counts as late, so a quiet partition keeps its latency."""
+"""An acknowledgement of fewer bytes never counts as late (LATE_MS), so that low-traffic partitions
+are not delayed."""
 ARRIVAL_MS_MAX: Final = 20
-"""How long data lingers for the previous acknowledgement, which a slow disk can delay."""
+"""New data waits about this long for the follower to acknowledge the previous message, and is then
+sent anyway."""
 ROUND_TRIP_MS_MAX: Final = 1_000
 LARGE_BYTES: Final = 128 * 1024
 """A partition that sends this much at once is served after the others."""
 SHARED_MS: Final = 1_000
 SHARED_BYTES_PER_MS: Final = 256 * 1024
-"""For SHARED_MS after a small frame, large frames may have this many bytes in flight per ms of the
-shortest round trip. Small frames then queue behind little data, and a long link stays full."""
+"""Keeps small frames from queuing behind large ones. For SHARED_MS after a small frame, large
+frames are sent only while the unacknowledged bytes are below this rate times the shortest round
+trip. Scaling by the round trip keeps a high-latency link full."""
 THROTTLED_BYTES_MIN = 64 * 1024
 THROTTLED_SHARE_MS = 200
-"""Throttled bytes in flight are limited to what the rate allows in this time, because a follower
-must accept them from all its leaders, whatever its own rate."""
+"""Unacknowledged data for throttled replicas is limited to the leader's throttle rate times this
+duration. A follower must accept that much from each leader, even if it exceeds its own rate."""
 
 Send: TypeAlias = Callable[[list[Buffer], Subscription, int], int]
 """Adds a subscription's batches to a message, given a byte limit. Returns the bytes added."""
 
 
 class Gathering:
-    """Decides when small batches linger, as in Nagle's algorithm (RFC 896).
+    """Holds small batches back to send them together, as in Nagle's algorithm (RFC 896).
 
-    A message costs far more than a small batch. While one is unacknowledged, new data therefore
-    waits, up to GATHER_BYTES or ARRIVAL_MS_MAX. A producer that awaits each record is not delayed.
-    Waiting longer would leave the followers idle.
-
-    Without acks=all, idle followers do not matter, so SendQueue keeps one frame per partition in
-    flight, like Kafka's fetches. After a late frame it waits the full ARRIVAL_MS_MAX, which leaves
-    a busy broker more time for producers.
+    Each message has a high fixed cost. While a message is unacknowledged, new data therefore waits
+    until GATHER_BYTES have collected or ARRIVAL_MS_MAX has passed. Waiting longer would leave the
+    followers idle. A producer that awaits each record is not delayed.
     """
 
     __slots__ = ("_awaited", "_bytes", "_is_full", "_sent_ms")
@@ -56,7 +56,7 @@ class Gathering:
         self._bytes = 0
         self._is_full = False
         self._awaited: Subscription | None = None
-        """A subscription in the newest message, whose acknowledgement ends the wait."""
+        """New data waits until the follower has acknowledged this subscription's data."""
         self._sent_ms = 0
 
     def appended(self, size: int) -> bool:
@@ -65,15 +65,14 @@ class Gathering:
         return self._bytes >= GATHER_BYTES
 
     def add(self, subscription: Subscription, *, is_all: bool) -> None:
-        """Record that the next message has data of `subscription`. `is_all`: none is left over."""
-        # The acknowledgements of these take longer, and would hold up the others.
+        """Record that the next message has data of `subscription` (all of it, if `is_all`)."""
+        # Do not wait for an acknowledgement that an fsync, a slow disk or a large frame delays.
         if not (subscription.partition.durable or subscription.slow or subscription.large):
             self._awaited = subscription
         if not is_all:
             self._is_full = True
 
     def sent(self, now_ms: int) -> None:
-        """Record that a message was sent."""
         self._bytes = GATHER_BYTES if self._is_full else 0
         self._is_full = False
         self._sent_ms = now_ms
@@ -92,9 +91,9 @@ class Gathering:
 class SendQueue:
     """Decides which subscription of a leader's stream sends next, and how much.
 
-    Unacknowledged bytes exceed the follower's limit, its *credit*, by one frame at most. Throttled
-    replicas get at most half of the credit, so that others continue. Replicas on slow disks have a
-    separate credit of the same size.
+    The follower's *credit* limits the unacknowledged bytes; the leader exceeds it by one frame at
+    most. Throttled replicas get at most half of the credit, so that others continue. Replicas on
+    slow disks share a second, full credit.
 
     A subscription with data is in one of five queues, served in this order: internal topics, other
     topics, slow disks, large senders, throttled replicas (KIP-73, catch-up stream only).
@@ -144,18 +143,16 @@ class SendQueue:
         self._slow: deque[Subscription] = deque()
         self._large: deque[Subscription] = deque()
         self._deferred: dict[Subscription, None] = {}
-        """Subscriptions that linger until their `gather_until_ms`, oldest first."""
+        """Subscriptions whose data is held back until their `gather_until_ms`, oldest first."""
         self._shared_until_ms = 0
         self._round_trip_ms = ROUND_TRIP_MS_MAX
         self._throttled: deque[Subscription] = deque()
         self.in_flight_bytes = 0
         """Bytes sent on this stream and not yet acknowledged."""
         self.throttled_in_flight_bytes = 0
-        """Unacknowledged bytes sent to throttled replicas."""
         self.slow_in_flight_bytes = 0
-        """Unacknowledged bytes sent to replicas on slow disks."""
         self.is_gathering = False
-        """Whether data is lingering, so that `send` is due again in ARRIVAL_MS_MAX."""
+        """Whether data is held back for batching. If so, call `send` again in ARRIVAL_MS_MAX."""
 
     # ---- waiting
 
@@ -177,7 +174,6 @@ class SendQueue:
                 self._wake()
 
     def appended(self, subscription: Subscription, size: int) -> None:
-        """The leader appended `size` bytes to the subscription's partition."""
         ends_wait = self._gathering.appended(size)
         subscription.gathered_bytes += size
         if not subscription.queued:
@@ -187,7 +183,12 @@ class SendQueue:
             self._wake()
 
     def add_or_gather(self, subscription: Subscription) -> None:
-        """Queue a subscription, or let a little data linger if no acks=all producer waits."""
+        """Queue a subscription, or hold its data back for batching if no acks=all producer waits.
+
+        The data is held until the partition's previous frame is acknowledged. If that happens late
+        (LATE_MS), the wait lasts the full ARRIVAL_MS_MAX, to leave a busy broker time for
+        producers.
+        """
         if (
             subscription.partition.feed.awaited_end_offset > subscription.position
             or subscription.gathered_bytes >= UNAWAITED_BYTES
@@ -200,7 +201,6 @@ class SendQueue:
                 self._wake()  # so that service.py starts its timer
 
     def wake_if_waiting(self) -> None:
-        """Wake the sender if any subscription has data."""
         if (
             self._others
             or self._internal
@@ -243,7 +243,7 @@ class SendQueue:
                 if queue:
                     left = bytes_max - size
                     size += self._take_turns(queue, self._credit_bytes, parts, left, send)
-        if self._large and not size:  # in a message of their own, which takes longer to arrive
+        if self._large and not size:  # separately, so that large frames delay no small ones
             credit = self._credit_bytes
             if now_ms < self._shared_until_ms:
                 credit = min(credit, SHARED_BYTES_PER_MS * max(self._round_trip_ms, 1))
@@ -274,7 +274,7 @@ class SendQueue:
         return size
 
     def _send_throttled(self, parts: list[Buffer], bytes_max: int, send: Send) -> int:
-        """Serve throttled replicas, within the rate and their share of the credit."""
+        """Send to throttled replicas, as far as the throttle rate and flow control allow."""
         queue = self._throttled
         now_ms = self._clock.now_ms()
         credit = self._throttled_credit_bytes
@@ -297,7 +297,6 @@ class SendQueue:
         return size
 
     def message_sent(self, now_ms: int) -> None:
-        """Record that a message with data was sent."""
         self._gathering.sent(now_ms)
 
     def _must_wait(self, now_ms: int) -> bool:
@@ -314,7 +313,7 @@ class SendQueue:
     # ---- bytes in flight
 
     def sent(self, subscription: Subscription, size: int, *, is_all: bool) -> None:
-        """Count a frame's `size` bytes as in flight. `is_all`: the partition has no more."""
+        """Count a sent frame as in flight. `is_all` means that it reaches the leader's log end."""
         now_ms = self._clock.now_ms()
         subscription.in_flight.append((subscription.position, size, now_ms))
         subscription.gathered_bytes = 0
@@ -336,7 +335,7 @@ class SendQueue:
         self._gathering.add(subscription, is_all=is_all)
 
     def acknowledged(self, subscription: Subscription, log_end_offset: int) -> None:
-        """Free the credit of the frames below `log_end_offset`, and measure the round trip."""
+        """Stop counting frames below `log_end_offset` as in flight, and measure the round trip."""
         in_flight = subscription.in_flight
         freed = taken_ms = 0
         while in_flight and in_flight[0][0] <= log_end_offset:
@@ -350,12 +349,12 @@ class SendQueue:
         self._free(subscription, freed)
 
     def forget(self, subscription: Subscription) -> None:
-        """Free the credit of an ended subscription."""
+        """Stop counting an ended subscription's bytes as in flight."""
         self._free(subscription, subscription.in_flight_bytes)
         subscription.in_flight.clear()
 
     def speed_changed(self, subscription: Subscription) -> None:
-        """Move bytes in flight to or from the slow-disk credit when a disk's speed changes."""
+        """Update the byte counts and queues after the follower's disk became slow or recovered."""
         held = subscription.in_flight_bytes
         self.slow_in_flight_bytes += held if subscription.slow else -held
         if subscription.queued and not subscription.slow and subscription in self._slow:

@@ -50,7 +50,7 @@ _CLOSED = "it was silent, or a newer stream took its place"
 
 
 class Refused(Exception):
-    """The handshake is rejected. The caller receives the error text."""
+    """The leader rejects the handshake. The peer receives the error text."""
 
 
 class ReplicationService:
@@ -92,7 +92,6 @@ class ReplicationService:
         return session is not None
 
     def close(self) -> None:
-        """Stop the threads that read from disk."""
         self._reads.close()
 
     def add_to_server(self, server: GrpcServer) -> None:
@@ -158,7 +157,10 @@ class ReplicationService:
             self._heard.add(session.follower_id)
 
     def _take_place(self, hello: StreamHello, session: LeaderSession) -> None:
-        """Register a session. Close the follower's old one of this kind; both if it restarted."""
+        """Register a session, and close the follower's previous session of the same stream kind.
+
+        If the follower has restarted, close both of its previous sessions.
+        """
         follower_id = hello.follower_id
         self._check_not_replaced(hello)  # a newer process may have connected during the handshake
         replaced = self._epochs.get(follower_id) != hello.follower_broker_epoch
@@ -226,7 +228,8 @@ class ReplicationService:
                 return parts
             if session.closed:
                 raise StreamClosed(_CLOSED)
-            # One timer serves many messages. It may fire a little early.
+            # Set a new timer once half of the previous one has elapsed, since timers can fire
+            # early.
             if session.is_gathering and loop.time() >= timer_due:
                 timer_due = loop.time() + ARRIVAL_MS_MAX / 2000
                 loop.call_later(ARRIVAL_MS_MAX / 1000, sender.wake)

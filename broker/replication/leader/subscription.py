@@ -20,13 +20,14 @@ if TYPE_CHECKING:
     from storage.log import LogSlice
 
 FAR_BYTES = 16 * 1024 * 1024
-"""A follower outside the ISR that lags by more moves to the catch-up stream. This exceeds a
-partition's in-memory tail, and equals a stream's credit."""
+"""A follower outside the ISR moves to the catch-up stream if it lags by more than this. The value
+equals a stream's limit on unacknowledged bytes, and exceeds what a partition keeps in memory."""
 NEAR_BYTES = 4 * 1024 * 1024
-"""A follower within this lag returns to the in-sync stream, where commits may wait for it."""
+"""A follower on the catch-up stream returns to the in-sync stream once it lags by at most this."""
 THROTTLED_NEAR_BYTES = 64 * 1024
-"""Replaces FAR_BYTES and NEAR_BYTES for a throttled follower, since only the catch-up stream can
-delay it without delaying commits. After its return, up to NEAR_BYTES of lag are sent undelayed."""
+"""A throttled follower uses the catch-up stream while it lags by more than this, because throttling
+the in-sync stream would delay commits. Once back on the in-sync stream, it may lag by NEAR_BYTES.
+"""
 
 
 class SubscriptionStream(Protocol):
@@ -96,7 +97,7 @@ class Subscription:
         self.gathered_bytes = 0
         """Bytes written since the last frame was sent."""
         self.gather_until_ms = 0
-        """Data may linger until this time, unless an acks=all producer waits for it."""
+        """Data may be held back for batching until this time, unless an acks=all producer waits."""
         self.queued = False
         self.large = False
         """Whether the last or next frame has at least LARGE_BYTES."""
@@ -104,15 +105,16 @@ class Subscription:
         """Whether the follower's disk is slow."""
         self.throttled = False
         """What `is_throttled` returned last; only set on the catch-up stream."""
-        self.loads = 0  # how often the current look-up has waited for the disk
+        self.loads = 0  # disk reads that the current offset look-up has needed
         self.reading = False
         """True while a thread reads this subscription's data from disk."""
         self.read: bytes | None = None
         """Unsent batches that a thread has read, starting at `position`."""
         self.limits: Limits | None = None
-        """The compaction limits last sent to the follower."""
+        """Which tombstones and transaction markers the follower was last allowed to remove."""
         self.removed = Removed()
-        """How far the leader had removed tombstones and markers when the subscription began."""
+        """The offset below which the leader's compaction had removed tombstones and transaction
+        markers when the subscription began."""
         self.active = True
 
     # ---- life cycle
@@ -120,10 +122,11 @@ class Subscription:
     def admit(self, ask: Subscribe, request: int) -> Verdict:
         """Decide whether the follower's log is a prefix of the leader's, or must be truncated.
 
-        Raises INVALID_UPDATE_VERSION if a newer request has overtaken this one on the other stream,
-        since its offset may be stale. Raises NOT_LEADER_OR_FOLLOWER during probation
-        (probation.py), or if the follower learned of its assignment before the leader; the follower
-        retries. Raises FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the leader epochs differ.
+        Raises:
+        - INVALID_UPDATE_VERSION if a newer request from the follower has already arrived.
+        - NOT_LEADER_OR_FOLLOWER if the leader does not yet know of this replica, or is still
+          verifying its own log after a crash (probation.py). The follower retries.
+        - FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the leader epochs differ.
         """
         partition = self.partition
         machine = partition.machine
@@ -147,14 +150,14 @@ class Subscription:
         return decide_verdict(ask, log.epochs.entries, log.log_start_offset, log.log_end_offset)
 
     def begin(self, broker_epoch: int) -> None:
-        """Start serving the follower at `position`, after `admit` has matched its log."""
+        """Start sending from offset `position`, after `admit` has accepted the follower's log."""
         partition = self.partition
         partition.feed.add(self)
         self.removed = partition.usable_log.deletions.removed
-        partition.compaction.on_report(self.follower_id, Report())  # it may have another log now
-        # In durable mode or on a slow disk, the offset may not be synced or written yet, so only
-        # acknowledgements count. On the catch-up stream no offset counts: acks=all would wait for
-        # the follower as soon as it reached the log end of the time when it subscribed.
+        partition.compaction.on_report(self.follower_id, Report())  # forget its earlier progress
+        # With flush.messages=1 or a slow disk, the follower may not have synced or written up to
+        # `position`, so only its acknowledgements count for the high watermark. On the catch-up
+        # stream no offset counts, or acks=all could wait for a follower that is still far behind.
         counts = not (partition.durable or self.catch_up or self.slow)
         position = self.position if counts else None
         partition.run(
@@ -169,7 +172,7 @@ class Subscription:
         partition.run(partition.machine.on_full_follower(self.follower_id, log_start_offset))
 
     def end(self) -> None:
-        """Forget the follower's position, unless a newer subscription has replaced this one."""
+        """Forget the follower's offsets, unless a newer subscription has replaced this one."""
         partition = self.partition
         if partition.feed.remove(self):
             partition.machine.on_unsubscribed(self.follower_id)
@@ -177,7 +180,7 @@ class Subscription:
     # ---- from the follower
 
     def progressed(self, log_end_offset: int) -> None:
-        """Record the follower's acknowledgement. Those on the catch-up stream are ignored."""
+        """Report an acknowledged offset to the state machine, except on the catch-up stream."""
         if self.catch_up:
             return
         partition = self.partition
@@ -188,14 +191,12 @@ class Subscription:
         )
 
     def disk_reported(self, delay: DiskDelay) -> None:
-        """The follower has reported the delay of its disk."""
         self.slow = delay.now_ms >= SLOW_MS
         self.partition.machine.on_disk_delay(self.follower_id, delay)
         if self.slow:
             self.partition.host.watch_disks(self.partition)
 
     def log_start_saved(self, log_start_offset: int) -> None:
-        """The follower has saved its log start offset (record_deletion.py)."""
         partition = self.partition
         partition.run(partition.machine.on_follower_log_start(self.follower_id, log_start_offset))
 
@@ -241,9 +242,9 @@ class Subscription:
     def find(self, bytes_max: int) -> tuple[list[Buffer], int] | LogSlice | None:
         """Return whole batches from `position` on and their end offset, or None at the log end.
 
-        Batches on disk are returned as a slice. Reading it verifies them, so damage never reaches a
-        follower. Raises OFFSET_OUT_OF_RANGE if retention or compaction has overtaken the follower,
-        or NotRepaired at a damaged range.
+        Batches on disk are returned as a LogSlice, which verifies them when it is read. Raises
+        OFFSET_OUT_OF_RANGE if retention or compaction has removed records that the follower needs.
+        Raises NotRepaired if the log is damaged at `position`.
         """
         partition = self.partition
         try:
@@ -256,8 +257,11 @@ class Subscription:
             raise
 
     def skip_damage(self, error: NotRepaired) -> tuple[int, int] | None:
-        """Move past damage that takes long to repair. Return the end offset and the leader epoch
-        of the follower's placeholder, or None if the follower has to wait."""
+        """Skip a damaged range of the leader's log if its repair takes too long.
+
+        The follower fills the gap with a placeholder. Return the placeholder's (end offset, leader
+        epoch), or None if the follower must keep waiting for the repair.
+        """
         partition, position = self.partition, self.position
         log = partition.usable_log
         damage = log.damage.at(position)
@@ -299,8 +303,8 @@ class Subscription:
     def belongs_elsewhere(self, found: tuple[list[Buffer], int] | LogSlice | None) -> bool:
         """Whether the follower should switch streams, given the result of `find` (SAFETY rule 11).
 
-        An ISR member stays on the in-sync stream, because acks=all waits for it. Other followers
-        move to the catch-up stream while they lag far behind. Throttled ones move at a small lag.
+        An ISR member stays on the in-sync stream, because acks=all waits for it. For other
+        followers the lag decides: see FAR_BYTES, NEAR_BYTES and THROTTLED_NEAR_BYTES.
         """
         if found is None:
             return self.catch_up
@@ -322,11 +326,10 @@ class Subscription:
         return partition.usable_log.holds_more_than(found, FAR_BYTES)
 
     def has_arrived(self) -> bool:
-        """Whether a throttled follower is near enough to leave the catch-up stream."""
+        """Whether a throttled follower has caught up enough to leave the catch-up stream."""
         return not self._lags_by_more(THROTTLED_NEAR_BYTES)
 
     def note_arrived(self) -> None:
-        """The follower moves to the in-sync stream."""
         self.partition.machine.on_arrived(self.follower_id)
 
     def _is_in_sync(self) -> bool:

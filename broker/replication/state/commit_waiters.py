@@ -16,7 +16,7 @@ OFFSET_MAX = 2**63 - 1
 
 
 class OffsetWaiters:
-    """A heap of waiters, ordered by offset. `ids` must ascend; several heaps may share it."""
+    """Waiting requests, ordered by offset. `ids` must yield ascending ids, and may be shared."""
 
     __slots__ = ("_heap", "_ids", "_waiting")
 
@@ -63,7 +63,6 @@ class OffsetWaiters:
         return tuple(sorted(waiters))
 
     def take_all(self) -> tuple[int, ...]:
-        """Remove and return all waiters, oldest first."""
         waiters = tuple(sorted(self._waiting))
         self._waiting.clear()
         self._heap.clear()
@@ -73,8 +72,8 @@ class OffsetWaiters:
 class LowWatermark:
     """The lowest log start offset of the leader and its live followers (KIP-107).
 
-    DeleteRecords requests wait for it. Only offsets saved on disk count, so a crash after the
-    response restores no deleted record. It is -1 until every live follower has reported.
+    DeleteRecords requests wait for this offset. It is -1 until every live follower has reported.
+    Only offsets saved on disk count, so a crash after the response restores no deleted record.
 
     `saved` is this broker's own saved log start offset.
     """
@@ -112,7 +111,6 @@ class LowWatermark:
     def release(
         self, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
     ) -> tuple[int, ...]:
-        """Remove and return the waiters at or below the low watermark."""
         if not len(self._waiters):
             return ()
         return self._waiters.release(self.offset(followers, brokers))

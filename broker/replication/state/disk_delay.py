@@ -1,8 +1,8 @@
 """Decides when a disk is too slow for its replica to stay in the ISR. No I/O.
 
-A replica leaves only if its disk is far slower than those of enough other members. If all disks are
-slow, none leaves. Each broker measures in its writer threads, so network and CPU do not count.
-Followers report their delay to the leader.
+A replica leaves only if its disk is far slower than those of enough other members. A disk's *delay*
+is how long its writes take. Each broker measures it in its writer threads, which excludes network
+and CPU delays. Followers report their delay to the leader.
 
 Delays are rounded down to 0, 50, 100, 200, 400 ms and so on, so that they rarely change.
 """
@@ -20,17 +20,19 @@ SLOW_MS: Final = 200
 FACTOR: Final = 4
 """A disk is "far slower" if its delay is at least this many times another's."""
 LEAVE_AFTER_MS: Final = 5_000
-"""How long a disk must be far slower before its replica leaves."""
+"""A replica leaves the ISR after its disk has been far slower than the others for this long."""
 HEALTHY_MIN: Final = 2
 """A slow disk never shrinks the ISR below this size, or below `min.insync.replicas`."""
 
 WINDOW_SAMPLES: Final = 6
-"""The delay is the maximum of this many samples (1.5 s). An idle disk is probed each second."""
+"""A disk's delay is the maximum of this many recent samples (1.5 s). That covers the second between
+two probes of an idle disk."""
 LASTING_SAMPLES: Final = 16
 RECOVERY_MS_MIN: Final = 10_000
 RECOVERY_MS_MAX: Final = 320_000
-"""A disk that was slow for 4 s must be fast for RECOVERY_MS_MIN before its replicas rejoin. Each
-relapse doubles the wait, up to this limit. Being fast for twice the limit resets the wait."""
+"""A disk that was slow for 4 s must be fast for RECOVERY_MS_MIN before its replicas rejoin the ISR.
+Each relapse doubles that wait, up to RECOVERY_MS_MAX. The doubling starts over once the disk has
+been fast for twice RECOVERY_MS_MAX."""
 STUCK_SAMPLES: Final = 60
 """A disk whose current operation has run for 15 s is treated as full."""
 _DELAY_MS_MAX: Final = 1 << 20
@@ -39,14 +41,14 @@ _DELAY_MS_MAX: Final = 1 << 20
 class DiskDelay(NamedTuple):
     now_ms: int = 0
     recent_ms: int = 0
-    """Like `now_ms`, but stays at its peak until a slow disk has recovered."""
+    """The peak delay of a slow disk until it has recovered; otherwise the current delay."""
 
 
 NO_DELAY: Final = DiskDelay()
 
 
 def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: int) -> bool:
-    """Whether enough of the `others` are far faster than a disk with this delay."""
+    """Whether the `others` include enough disks far faster than `delay_ms` to form an ISR."""
     if delay_ms < SLOW_MS:
         return False
     # The real delay can be almost twice the rounded one.
@@ -79,7 +81,8 @@ class DelayHistory:
         return self._running >= STUCK_SAMPLES
 
     def on_sample(self, longest_ms: int, running_ms: int) -> None:
-        """Add the longest operation since the last sample, and the age of the current one."""
+        """Record the duration of the slowest disk operation since the last sample, and how long the
+        current operation has run."""
         self._window.append(max(longest_ms, running_ms))
         self._running = self._running + 1 if running_ms > self._running * SAMPLE_MS / 2 else 0
         steps = min(max(self._window), _DELAY_MS_MAX) // STEP_MS_MIN

@@ -17,7 +17,7 @@ from typing import TypeAlias
 from ottla.core.errors import ErrorCode
 
 UNKNOWN_BROKER_EPOCH = -1
-"""The wire value for an unregistered broker, which the controller refuses as a member."""
+"""The broker epoch sent for an unregistered broker. The controller refuses such an ISR member."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class IsrChange:
     leader_epoch: int
     partition_epoch: int
     isr: tuple[tuple[int, int], ...]
-    """(broker id, broker epoch) of every member, so that a restarted broker is refused."""
+    """(broker id, broker epoch) of every member. The controller refuses one that has restarted."""
     slow: int | None = None
     """The member that is removed for its slow disk, if any."""
 
@@ -66,7 +66,7 @@ class PendingShrink:
 IsrState: TypeAlias = CommittedIsr | PendingExpand | PendingShrink
 
 
-@dataclass(slots=True)  # made for each commit, and a frozen one takes three times as long
+@dataclass(slots=True)  # not frozen: creating one per commit would take three times as long
 class HighWatermarkMoved:
     high_watermark: int
 
@@ -91,7 +91,8 @@ class WaitersFailed:
 
 @dataclass(frozen=True, slots=True)
 class BecameLeader:
-    """The replica must record the epoch in its log before any append, and cancel subscriptions."""
+    """The replica must record the epoch in its log before any append, and cancel its followers'
+    subscriptions."""
 
     leader_epoch: int
     start_offset: int
@@ -99,7 +100,7 @@ class BecameLeader:
 
 @dataclass(frozen=True, slots=True)
 class BecameFollower:
-    """The replica must cancel subscriptions, and follow `leader_id` unless that is None."""
+    """The replica must stop serving followers, and follow `leader_id` unless that is None."""
 
     leader_epoch: int
     leader_id: int | None

@@ -1,18 +1,19 @@
 """Decides which ISR change a leader proposes (SAFETY rule 5, KIP-841, KIP-903). No I/O.
 
-At most one change is pending. Removals have priority, because they can unblock the high watermark.
-A follower leaves if it has not caught up for `replica_lag_ms_max`, cannot append, or is silent. It
-joins once it has reached the high watermark and the start of the leader epoch.
+A follower joins once it has reached the high watermark and the start of the leader epoch. It leaves
+if it has not caught up for `replica_lag_ms_max`, cannot append, or is *silent* (has stopped
+responding). Removals have priority, because they can unblock the high watermark.
 
 A member also leaves if its disk has been far slower than the others' for some seconds
 (disk_delay.py). If that is the leader, it proposes the ISR without itself, and the controller
 elects another member. A replica with such a disk joins only if the ISR needs it.
 
-A leader *resigns* if it would fall below min.insync.replicas without its silent followers, while
-they alone reach that number. It proposes one of them as the only ISR member, for two reasons:
+If removing the silent followers would take the ISR below min.insync.replicas, and there are at
+least min.insync.replicas of them, the leader *resigns* instead. It proposes one of them as its
+successor and the only ISR member, for two reasons:
 
-- The successor may be dead and not yet fenced. With so small an ISR the high watermark stands
-  still, and the other members, the leader included, stay eligible (rule 6).
+- The successor may be dead. An ISR below min.insync.replicas stops the high watermark, so all
+  former members remain eligible for election (SAFETY rule 6).
 - The successor has nobody in its ISR to resign to. If no broker reaches another, the leadership
   therefore moves only once.
 """
@@ -50,7 +51,7 @@ class IsrFacts:
     """Brokers from which this broker cannot replicate."""
     own_disk: DiskDelay = NO_DELAY
     slow: int | None = None
-    """A member whose disk has been far slower than the others' for long enough."""
+    """The ISR member to remove because of its slow disk, if any."""
 
 
 def decide_isr_change(
@@ -59,7 +60,6 @@ def decide_isr_change(
     brokers: Mapping[int, BrokerView],
     now_ms: int,
 ) -> PendingExpand | PendingShrink | None:
-    """Return the ISR change to propose, or None if none is needed."""
     members = facts.members
     removed = frozenset(
         replica
@@ -90,7 +90,7 @@ def decide_isr_change(
 def is_too_slow(
     facts: IsrFacts, followers: Mapping[int, FollowerProgress], replica: int, delay_ms: int
 ) -> bool:
-    """Whether enough other members of the ISR are connected, and have far faster disks."""
+    """Whether the ISR has enough connected members whose disks are far faster than `replica`'s."""
     others = (
         facts.own_disk if member == facts.node_id else followers[member].disk
         for member in facts.members
@@ -103,7 +103,7 @@ def is_too_slow(
 def _successor(
     facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
 ) -> tuple[int, ...]:
-    """The one-member ISR with which the leader resigns, or () if resigning would not help."""
+    """Return an ISR of only the follower that should take over, or () if the leader should stay."""
     silent = [
         replica
         for replica in facts.replicas
@@ -126,8 +126,10 @@ def _may_join(
 ) -> bool:
     """Whether a follower may join the ISR.
 
-    It must have caught up recently, or the next tick would remove it again. The preferred leader
-    joins only if this broker can replicate from it, or it would repeatedly be elected and resign.
+    It must have caught up recently, or the next tick would remove it again.
+
+    The preferred leader joins only if this broker can replicate from it. Otherwise it would
+    repeatedly be elected, lose its followers and resign.
     """
     end = follower.log_end_offset
     return (

@@ -40,7 +40,7 @@ from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, ProtocolError
 
 REFUSAL_PAUSE_MS = 500
-"""The pause after a refused ISR change, so that newer broker registrations can arrive."""
+"""How long the leader waits for newer broker metadata after the controller refuses an ISR."""
 
 
 class Role(Enum):
@@ -54,9 +54,9 @@ class Role(Enum):
 class PartitionMachine:
     """Decides a partition's role, ISR and high watermark.
 
-    `log_end_offset` is the end of this broker's written data. The leader's high watermark advances
-    at most to `counted_end`: the same offset, or in durable mode the end of synced data (SAFETY
-    rule 9).
+    `log_end_offset` is the end of this broker's written data. The leader's high watermark never
+    passes `counted_end`. That is the end of the fsynced data if flush.messages=1, and otherwise
+    equals `log_end_offset` (SAFETY rule 9).
     """
 
     __slots__ = (
@@ -142,8 +142,8 @@ class PartitionMachine:
     def enough_replicas(self) -> bool:
         """Whether the committed ISR has min(min.insync.replicas, replication factor) members.
 
-        Replicas being added do not raise the factor, as in the controller's elections (SAFETY rule
-        6).
+        The replication factor excludes replicas that a reassignment is adding. The controller
+        counts the same way (SAFETY rule 6).
         """
         in_sync = len(self.isr_state.members)
         return in_sync >= self.min_insync_replicas or in_sync >= len(self.replicas) - self._adding
@@ -154,12 +154,10 @@ class PartitionMachine:
 
     @property
     def low_watermark_offset(self) -> int:
-        """The lowest saved log start offset of the live replicas, or -1 until all have reported."""
         return self.low_watermark.offset(self.followers, self._brokers)
 
     @property
     def low_watermark_of_followers(self) -> int:
-        """The low watermark without the leader, or OFFSET_MAX if no follower is alive."""
         return self.low_watermark.offset_of_followers(self.followers, self._brokers)
 
     @property
@@ -169,7 +167,7 @@ class PartitionMachine:
 
     @property
     def has_slow_disk(self) -> bool:
-        """Whether a member of the ISR reports a slow disk, so that `on_tick` is needed often."""
+        """Whether an ISR member reports a slow disk. If so, call `on_tick` more often."""
         return self._own_disk.now_ms >= SLOW_MS or any(
             follower.disk.now_ms >= SLOW_MS and replica in self.maximal_isr
             for replica, follower in self.followers.items()
@@ -241,7 +239,7 @@ class PartitionMachine:
     def on_resumed(
         self, *, log_end_offset: int, counted_end: int, queued_end: int, now_ms: int
     ) -> Sequence[Effect]:
-        """End the suspension, and lead if elected. `on_metadata` describes the offsets."""
+        """Undo `on_suspended`, and lead if elected. The arguments are as in `on_metadata`."""
         self.is_suspended = False
         if self.role is not Role.FOLLOWER or self.leader_id != self.node_id:
             return ()
@@ -271,7 +269,7 @@ class PartitionMachine:
         return self.on_brokers(self._brokers, now_ms)
 
     def on_offline(self, code: ErrorCode = ErrorCode.KAFKA_STORAGE_ERROR) -> Sequence[Effect]:
-        """Go offline for good and fail all waiters: the log failed or the replica was removed."""
+        """Go offline for good and fail all waiting requests, after a log failure or a removal."""
         effects: list[Effect] = []
         self._fail_all(effects, code)
         self.role = Role.OFFLINE
@@ -282,7 +280,7 @@ class PartitionMachine:
     # ---- the log
 
     def on_local_end(self, log_end_offset: int, counted_end: int, now_ms: int) -> Sequence[Effect]:
-        """Record that the leader has written or synced more, and try to commit it."""
+        """Record how far the leader has written and synced, and recheck the high watermark."""
         if self.role is not Role.LEADER:
             return ()
         effects: list[Effect] = []
@@ -295,14 +293,14 @@ class PartitionMachine:
         was_ahead = self.counted_end > self.high_watermark
         self.counted_end = counted_end
         if was_ahead and len(self.followers) < len(self.maximal_isr):
-            return effects  # all followers are in sync, and the high watermark waits for one
+            return effects  # the high watermark is waiting for a follower, not for the leader
         self._maybe_advance(effects, now_ms)
         return effects
 
     def on_begun_at(self, offset: int, now_ms: int) -> Sequence[Effect]:
-        """The leader's empty log begins at `offset`. No record lies below, so no replica lacks one.
+        """Move an empty log's end offset and high watermark to `offset`, on a mirror's leader.
 
-        All followers must subscribe again.
+        This is safe because there are no records to replicate. All followers must subscribe again.
         """
         self.log_end_offset = self.counted_end = offset
         self.high_watermark = self.epoch_start_offset = offset
@@ -312,10 +310,10 @@ class PartitionMachine:
         return (HighWatermarkMoved(offset),)
 
     def on_unwritten_dropped(self) -> Sequence[Effect]:
-        """Fail the waiters of the batches above `log_end_offset`, which the disk refused.
+        """Fail the requests that wait for batches above `log_end_offset`, whose write failed.
 
-        Followers may have received some of them from an earlier leader, so all must subscribe
-        again.
+        All followers must subscribe again, because they may have received some of those batches
+        from an earlier leader.
         """
         end = self.log_end_offset
         self.epoch_start_offset = min(self.epoch_start_offset, end)
@@ -325,7 +323,10 @@ class PartitionMachine:
         return [WaitersFailed(waiters, ErrorCode.KAFKA_STORAGE_ERROR)] if waiters else ()
 
     def on_placeholder_sent(self, base_offset: int, end_offset: int) -> Sequence[Effect]:
-        """Fail the waiters from a damaged range on: a follower acknowledges it without its data."""
+        """Fail the requests that wait for records in or after a damaged range of the log.
+
+        A follower received a placeholder for the range, and will acknowledge records that it lacks.
+        """
         if end_offset <= self.high_watermark:
             return ()
         waiters = self._waiters.take_above(base_offset)
@@ -357,7 +358,7 @@ class PartitionMachine:
     # ---- followers
 
     def on_subscribe_request(self, replica: int, broker_epoch: int, request: int) -> bool:
-        """Record a request to subscribe. False if the follower has sent a newer one.
+        """Record a SUBSCRIBE request. Return False if the follower has already sent a newer one.
 
         Requests are ordered by (broker epoch, request number). `replica` must be in `followers`.
         """
@@ -371,9 +372,9 @@ class PartitionMachine:
     def on_subscribed(
         self, replica: int, broker_epoch: int, log_end_offset: int | None, now_ms: int
     ) -> Sequence[Effect]:
-        """Set a new subscriber's log end offset, even if lower than before (SAFETY rule 10).
+        """Set a subscribing follower's log end offset, even if it has fallen (SAFETY rule 10).
 
-        With None, the offset stays unknown until `on_progress`.
+        If `log_end_offset` is None, the offset stays unknown until `on_progress`.
         """
         follower = self.followers.get(replica)
         if follower is None:
@@ -387,7 +388,6 @@ class PartitionMachine:
         return self.on_progress(replica, log_end_offset, now_ms)
 
     def on_unsubscribed(self, replica: int) -> None:
-        """Forget the follower's offsets. Its lag time keeps running."""
         follower = self.followers.get(replica)
         if follower is not None:
             follower.forget_position()
@@ -429,7 +429,7 @@ class PartitionMachine:
             follower.arrived = True
 
     def on_cannot_append(self, replica: int, now_ms: int) -> Sequence[Effect]:
-        """Propose at once to remove a follower that cannot append from the ISR (SAFETY rule 9)."""
+        """Propose at once an ISR without this follower, which cannot append (SAFETY rule 9)."""
         follower = self.followers.get(replica)
         if follower is None:
             return ()
@@ -488,7 +488,9 @@ class PartitionMachine:
     # ---- waiters
 
     def wait(self, next_offset: int, leader_epoch: int) -> int | None:
-        """Add a waiter for high_watermark >= `next_offset`. Return its id, or None if reached.
+        """Register a wait until the high watermark reaches `next_offset`.
+
+        Returns the waiter's id, or None if the offset is already reached.
 
         Raises NOT_LEADER_OR_FOLLOWER if `leader_epoch` is over, even if this broker leads again
         (SAFETY rule 8). Raises NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR is too small to commit.
@@ -501,12 +503,12 @@ class PartitionMachine:
         return self._waiters.add(next_offset)
 
     def wait_written(self, next_offset: int, leader_epoch: int) -> int | None:
-        """Like `wait`, but only for the leader's own write (acks=1), whatever the ISR's size."""
+        """Like `wait`, but until the leader's own write is done (acks=1). Ignores the ISR size."""
         self._check_epoch(leader_epoch)
         return None if self.log_end_offset >= next_offset else self._write_waiters.add(next_offset)
 
     def wait_deleted(self, before_offset: int, leader_epoch: int) -> int | None:
-        """Like `wait`, but for low watermark >= `before_offset`, whatever the ISR's size."""
+        """Like `wait`, but until the low watermark reaches the offset. Ignores the ISR's size."""
         self._check_epoch(leader_epoch)
         if self.low_watermark_offset >= before_offset:
             return None
@@ -533,7 +535,7 @@ class PartitionMachine:
             if replica not in wanted:
                 del self.followers[replica]
         for replica in wanted - self.followers.keys():
-            # A new leader grants its ISR the whole lag time to subscribe.
+            # ISR members get `replica_lag_ms_max` to subscribe to a new leader.
             in_sync = replica in self.isr_state.members
             self.followers[replica] = FollowerProgress(
                 last_caught_up_ms=now_ms if in_sync else None
@@ -542,8 +544,8 @@ class PartitionMachine:
     def _after_isr_change(self, effects: list[Effect], now_ms: int) -> None:
         if not self.enough_replicas:
             self._fail_waiters(effects, ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
-        # Advance first. A follower just removed for lag is still at the old high watermark, and
-        # would rejoin at once.
+        # Advance the high watermark first. Otherwise a follower just removed for lag would still be
+        # at the high watermark, and would rejoin at once.
         self._maybe_advance(effects, now_ms)
         self._maybe_change_isr(effects, now_ms)
         self._maybe_advance(effects, now_ms)
@@ -588,7 +590,7 @@ class PartitionMachine:
     def _end_of_joining(self, now_ms: int) -> int:
         """The lowest log end offset of the leader and the followers about to join the ISR.
 
-        The high watermark waits for them, or they would never reach it under steady load.
+        The high watermark waits for these followers, or they would never reach it under load.
         """
         lowest = self.counted_end
         for replica, follower in self.followers.items():
@@ -624,7 +626,7 @@ class PartitionMachine:
             effects.append(ProposeIsr(pending.change))
 
     def _find_slow(self, facts: IsrFacts, now_ms: int) -> int | None:
-        """Return a member whose disk has been far slower at each check for LEAVE_AFTER_MS."""
+        """Return an ISR member whose disk has stayed far slower than others for LEAVE_AFTER_MS."""
         before, since_ms = self._slow_since_ms or {}, {}
         for member in facts.members:
             disk = self._own_disk if member == self.node_id else self.followers[member].disk

@@ -1,4 +1,4 @@
-"""The check of a leader that was elected after a crash."""
+"""Checks that a leader elected after a crash has all committed records."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ class Outcome(Enum):
 class Probation:
     """Keeps a leader elected after a crash from serving until its log is shown to be complete.
 
-    A replica stays eligible after a process crash, because the page cache keeps its records. But
-    its log end is not recorded, so a shortened file or an old disk snapshot looks complete. Such a
-    leader would make healthy followers truncate.
+    A replica stays eligible for election after a process crash, because the page cache keeps its
+    records. But a crash leaves no record of where the log ended, so a shortened file or an old disk
+    snapshot looks complete. A leader with such a log would make healthy followers truncate.
 
     The other eligible leader replicas are the *witnesses*: each of them has all committed records.
     The first witness that subscribes decides (SAFETY.md, rule 2):
@@ -32,14 +32,14 @@ class Probation:
         its log is no longer than the leader's    the leader lacks nothing, and serves
         its log is longer                         the leader resigns, and a witness is elected
 
-    The additional records may be uncommitted ones, so a leader that resigns keeps its log.
+    A leader that resigns keeps its log, since the records that it lacks may be uncommitted.
 
-    Until a witness subscribes, readers and other followers wait, for WAIT_MS at most. A follower
-    with a longer log waits without a limit, since it would truncate records that may be committed.
-    Writes with acks=all need no guard: while there are eligible leader replicas, too few replicas
-    are in sync.
+    Until a witness subscribes, consumers and other followers wait, for WAIT_MS at most. The wait
+    has no limit if one of those followers has a longer log, since it would truncate records that
+    may be committed. Writes with acks=all fail anyway, because a partition has eligible leader
+    replicas only while its ISR is too small.
 
-    A probation covers one leader epoch. `changed` receives each new outcome and the follower's id.
+    A probation covers one leader epoch. A new outcome calls `changed(outcome, follower_id)`.
     """
 
     leader_epoch: int
@@ -55,7 +55,7 @@ class Probation:
         return self.outcome is Outcome.PASSED
 
     def on_follower(self, follower_id: int, now_ms: int, *, is_longer: bool) -> None:
-        """Update the outcome on a SUBSCRIBE. `is_longer`: the follower has the longer log."""
+        """Handle a follower's SUBSCRIBE. `is_longer` means that its log exceeds the leader's."""
         before = self.outcome
         if before in (Outcome.PASSED, Outcome.FAILED):
             return

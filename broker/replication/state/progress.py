@@ -17,7 +17,6 @@ class PartitionView:
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
     adding_replicas: tuple[int, ...] = ()
-    """The replicas that a reassignment is adding."""
     full_replicas: tuple[int, ...] = ()
     """The replicas whose disk is full."""
 
@@ -35,36 +34,34 @@ class FollowerProgress:
     """The leader's record of one follower, valid for one leader epoch."""
 
     log_end_offset: int | None = None
-    """The follower's log matches the leader's below this offset. None until the current
-    subscription has confirmed an offset."""
+    """The follower's log matches the leader's below this offset. None while unknown."""
     broker_epoch: int | None = None
     """The broker epoch with which the follower subscribed. None while unsubscribed."""
     last_caught_up_ms: int | None = None
     mark: tuple[int, int] | None = None
-    """A past (leader's log end offset, time). A follower that reaches the offset counts as caught
-    up at that time, since under load it never reaches the current end. None while the follower is
-    fully caught up or unsubscribed."""
+    """(offset, time): the leader's log end offset at an earlier time. Under load a follower never
+    reaches the current log end, so reaching this offset counts as having been caught up at that
+    time. None while the follower is fully caught up or unsubscribed."""
     cannot_append: bool = False
     silent: bool = False
     """True from when the follower stops responding until it subscribes again."""
     log_start_offset: int | None = None
     """The log start offset that the follower has saved. None until reported."""
     arrived: bool = False
-    """The follower has left the catch-up stream, so a small lag does not send it back."""
+    """Whether the follower came from the catch-up stream. If it is throttled, it may then lag
+    further before it is moved back there."""
     asked: tuple[int, int] = (-1, -1)
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
     disk: DiskDelay = NO_DELAY
-    """The follower's last reported disk delay."""
 
     def subscribe(self, broker_epoch: int, leader_end: int, now_ms: int) -> None:
-        """Start a subscription, discarding the previous log end offset."""
         self.broker_epoch = broker_epoch
         self.cannot_append = self.silent = False
         self.log_end_offset = None
         self.mark = (leader_end, now_ms)
 
     def forget_position(self) -> None:
-        """Forget the follower's offsets when it disconnects or restarts. Its lag time runs on."""
+        """Forget a disconnected or restarted follower's offsets, but not when it last caught up."""
         self.log_end_offset = None
         self.log_start_offset = None
         self.broker_epoch = None
@@ -83,7 +80,7 @@ class FollowerProgress:
             self.mark = (leader_end, now_ms)
 
     def leader_appended(self, leader_end: int, now_ms: int) -> None:
-        """Start the lag time of a follower that was caught up until this append."""
+        """If the follower was caught up until this append, measure its lag from now."""
         if self.mark is None and self.log_end_offset is not None:
             self.last_caught_up_ms = now_ms
             self.mark = (leader_end, now_ms)
@@ -98,5 +95,6 @@ class FollowerProgress:
         return caught_up_ms is not None and now_ms - caught_up_ms <= replica_lag_ms_max
 
     def eligible(self, broker: BrokerView | None) -> bool:
-        """Whether the broker is active, in the broker epoch that subscribed (KIP-841, KIP-903)."""
+        """Whether the broker is active and has not restarted since it subscribed (KIP-841,
+        KIP-903)."""
         return broker is not None and broker.eligible and broker.broker_epoch == self.broker_epoch

@@ -1,7 +1,7 @@
 """Encodes and decodes the frames of a replication stream.
 
-proto/replication.proto specifies their bytes. Sizes are checked before use. Receivers skip unknown
-kinds, so that newer brokers can add some.
+proto/replication.proto specifies the format. Receivers skip frames of unknown kinds, so that newer
+brokers can add kinds.
 """
 
 from __future__ import annotations
@@ -51,7 +51,8 @@ DIVERGING_BODY = struct.Struct(">iq")
 STATE_BODY = struct.Struct(">qq")
 DAMAGED_BODY = struct.Struct(">qqi")
 DATA_PREFIX = struct.Struct(">qqq")
-"""Position, high watermark, log start offset; whole record batches follow."""
+"""The follower's expected log end offset, then the leader's high watermark and log start offset.
+Whole record batches follow."""
 
 _ACKNOWLEDGEMENT = struct.Struct(HEADER.format + OFFSET_BODY.format[1:])
 _DATA_HEADER = struct.Struct(HEADER.format + DATA_PREFIX.format[1:])
@@ -73,7 +74,7 @@ class Subscribe:
     log_start_offset: int
     """The follower's log start offset as saved on disk."""
     disk: DiskDelay = NO_DELAY
-    """The follower's disk delay. Sent only if non-zero (metadata.version 27)."""
+    """How long the follower's disk writes take. Sent only if non-zero (metadata.version 27)."""
 
 
 def frame(kind: int, number: int, body: bytes = b"") -> bytes:
@@ -94,7 +95,6 @@ def encode_subscribe(request: int, ask: Subscribe) -> bytes:
 
 
 def decode_subscribe(body: Buffer) -> Subscribe:
-    """Decode a SUBSCRIBE body. Raises DecodeError if its size is wrong."""
     topic_id, partition, leader_epoch, broker_epoch, log_end, last_epoch, log_start = unpack(
         SUBSCRIBE_BODY, body[: SUBSCRIBE_BODY.size]
     )

@@ -1,4 +1,4 @@
-"""Writes the messages of a leader's or follower's session to its stream, and times its ticks."""
+"""The send loop and the periodic timer that both ends of a replication stream use."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ _EARLY_MS = 2
 class Sender:
     """Writes a session's messages to its stream, in order.
 
-    Writes are direct calls, since waking a task costs more than a small write. The `run` task takes
-    over only when the stream would block. No new message is built meanwhile.
+    `flush` writes to the stream itself, since waking a task costs more than a small write. If the
+    write would block, the `run` task takes it over, and no new message is built until it is done.
     """
 
     __slots__ = ("_is_due", "_loop", "_next_message", "_stream", "_unsent")
@@ -30,7 +30,8 @@ class Sender:
         self._loop = asyncio.get_running_loop()
         self._is_due = False
         self._unsent: asyncio.Future[Sequence[Buffer]] | None = None
-        """Hands a blocked message to `run`. Direct writes happen only while it is pending."""
+        """Passes `run` a message whose write would block. `flush` writes only while this future is
+        pending."""
 
     def wake(self) -> None:
         """Send at the end of this event loop turn, so that more data can join."""
@@ -43,7 +44,7 @@ class Sender:
             self.flush()
 
     def flush(self) -> None:
-        """Send now. Errors are raised by `run`."""
+        """Send pending messages now. An error is raised in `run`, not here."""
         unsent = self._unsent
         if unsent is None or unsent.done():
             return
@@ -57,7 +58,7 @@ class Sender:
             unsent.set_exception(error)
 
     async def run(self, next_message: NextMessage) -> NoReturn:
-        """Enable sending until cancelled. Raises StreamClosed or the errors of `next_message`."""
+        """Send what `next_message` returns, until cancelled. Raises its errors, or StreamClosed."""
         self._next_message = next_message
         while True:
             self._unsent = self._loop.create_future()

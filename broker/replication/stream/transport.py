@@ -31,7 +31,7 @@ class ReplicaStream(Protocol):
         ...
 
     async def read_each(self, receive: Callable[[Message], object]) -> NoReturn:
-        """Pass each message to `receive`, until that or `read` raises."""
+        """Pass each message to `receive`, until `receive` or `read` raises."""
         while True:
             receive(await self.read())
 
@@ -49,8 +49,10 @@ Dial: TypeAlias = Callable[[str, int], AbstractAsyncContextManager[ReplicaStream
 
 
 def call_dial(tls: Callable[[], ssl.SSLContext | None], settings: ReplicationSettings) -> Dial:
-    """Return a function that opens a connection for each stream. It calls `tls` for the context of
-    each connection; None means plaintext."""
+    """Return a function that opens each stream on a connection of its own.
+
+    `tls()` supplies each connection's TLS context, or None for plaintext.
+    """
 
     @asynccontextmanager
     async def dial(host: str, port: int) -> AsyncIterator[ReplicaStream]:
@@ -60,7 +62,7 @@ def call_dial(tls: Callable[[], ssl.SSLContext | None], settings: ReplicationSet
             PATH,
             tls=tls(),
             connect_seconds_max=settings.handshake_ms_max / 1000,
-            # Larger than the credit, so that only the credit limits the bytes in flight.
+            # Large enough that only replication's own flow control limits the bytes in flight.
             window_bytes=2 * settings.credit_bytes,
             message_bytes_max=settings.batch_bytes_max + MESSAGE_MARGIN_BYTES,
         ) as stream:

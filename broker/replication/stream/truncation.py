@@ -24,8 +24,8 @@ class Matched:
 
 @dataclass(frozen=True, slots=True)
 class Diverging:
-    """Where the logs diverge: the leader's largest epoch at or below the follower's last epoch, and
-    its exclusive end offset."""
+    """The follower must truncate. `leader_epoch` is the leader's newest epoch that does not exceed
+    the follower's last epoch. In the leader's log it ends at `end_offset`, exclusive."""
 
     leader_epoch: int
     end_offset: int
@@ -44,7 +44,7 @@ Verdict: TypeAlias = Matched | Diverging | ResetTo
 def end_offset_for(
     entries: Sequence[EpochEntry], leader_epoch: int, log_end_offset: int
 ) -> EpochEntry | None:
-    """Return (largest epoch <= `leader_epoch`, its exclusive end offset), or None if none is."""
+    """Return the newest epoch up to `leader_epoch`, if any, and its exclusive end offset."""
     end = log_end_offset
     for epoch, start in reversed(entries):
         if epoch <= leader_epoch:
@@ -87,12 +87,12 @@ def decide_truncation(
 ) -> int:
     """Return the offset to which the follower truncates before it subscribes again.
 
-    Each round drops at least one record or empties the log, so the rounds end. If the result is
-    below `log_start_offset`, the log restarts empty there.
+    Each truncation drops at least one record or empties the log, so the logs eventually match. If
+    the result is below `log_start_offset`, the log restarts empty at the returned offset.
     """
     own = end_offset_for(entries, diverging.leader_epoch, log_end_offset)
     if own is None:
-        # All records are of later epochs than any that the leader shares.
+        # All of the follower's records are from epochs after `diverging.leader_epoch`.
         return min(diverging.end_offset, log_start_offset)
     own_epoch, own_end = own
     if own_epoch == diverging.leader_epoch:
