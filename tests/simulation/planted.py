@@ -120,6 +120,7 @@ PLANTED = (
         "follower acknowledges an unwritten batch",
         "a follower acknowledges only what it has written",
         patches.follower_acknowledges_unwritten,
+        known_seed=2,
     ),
     Planted(
         "leader acknowledges an unwritten batch",
@@ -189,6 +190,7 @@ PLANTED = (
         "10: nothing is sent before the prefix is proven by leader epoch",
         patches.prefix_not_proven,
         settings=lean(cut_between_two=2, cut_off=3, pause_of_a_broker=3, slow_link=2),
+        known_seed=1,
     ),
     Planted(
         "truncate by high watermark",
@@ -200,7 +202,7 @@ PLANTED = (
         "10: positions are forgotten with the stream, and late acknowledgements are dropped",
         patches.late_acknowledgement_counts,
         settings=_overtaken_acknowledgements,
-        known_seed=1,
+        known_seed=2,
     ),
     Planted(
         "positions maximised",
@@ -267,6 +269,7 @@ PLANTED = (
             pause_of_a_broker=2,
             cut_off=2,
         ),
+        known_seed=1,
     ),
     Planted(
         "older metadata accepted",
@@ -322,6 +325,7 @@ PLANTED = (
         "partition epoch not compared",
         "ISR changes are serial by partition epoch",
         patches.partition_epoch_not_compared,
+        known_seed=1,
     ),
     Planted(
         "restart keeps the leader epoch",
@@ -375,11 +379,13 @@ PLANTED = (
         "a log without records takes the batch that the leader's log start lies in",
         patches.batch_before_the_log_start_refused,
         settings=lambda seed: settings_of(DELETED_FROM + seed),
+        known_seed=1,
     ),
     Planted(
         "log start saved by nobody",
         "records are reported as deleted once no crash of a replica in sync brings them back",
         patches.log_start_saved_by_nobody,
         settings=lambda seed: settings_of(DELETED_FROM + seed),
+        known_seed=1,
     ),
 )

@@ -44,7 +44,6 @@ from tests.support.pauses import pausing_everywhere
 
 FLEETING = "fleeting"
 """A topic that is deleted and made anew."""
-_PAUSES_S = (0,) * 21 + (0.001, 0.002, 0.01)
 
 
 class World:
@@ -58,6 +57,8 @@ class World:
 
     ledger_type = Ledger
     faults_type = Faults
+    pauses_s: tuple[float, ...] = (0,) * 21 + (0.001, 0.002, 0.01)
+    """Each pause of long work has one of these lengths."""
 
     def __init__(self, seed: int, settings: Settings, log: EventLog | None = None) -> None:
         self.seed = seed
@@ -461,7 +462,7 @@ def observed(world: World) -> Iterator[None]:
 
     async def pause() -> None:
         """Ready callbacks run in every pause. Messages and timers need one that takes time."""
-        seconds = lengths.choice(_PAUSES_S)
+        seconds = lengths.choice(world.pauses_s)
         if seconds or world.loop.ready:
             world.counts["pauses of long work"] += 1
             await asyncio.sleep(seconds)

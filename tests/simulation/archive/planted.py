@@ -176,7 +176,9 @@ _WHOLE = "37: a restore point has each transaction whole or not at all"
 
 _CALM = short_run(backup_retention_ms=60_000)
 _SLOW_STORE = short_run(store_faults=("store slow",), lag_ms_max=100)
-_PAUSES = short_run("pause of a broker", store_faults=("store slow",), lag_ms_max=100)
+_PAUSES = replace(
+    short_run("pause of a broker", store_faults=("store slow",), lag_ms_max=100), lease_ms=600
+)
 _TRANSACTIONS = short_run("slow link", transactions=4, lag_ms_max=100)
 
 
@@ -195,12 +197,12 @@ ARCHIVE_PLANTED = (
     _planted("upload not awaited", _UPLOADED, _upload_not_awaited, _SLOW_STORE),
     _planted("manifest stored last", _UPLOADED, _manifest_stored_after_its_commit, _CALM),
     _planted("published too early", _UPLOADED, _published_before_its_commit, _CALM),
-    _planted("any manifest accepted", _FORWARD, _any_manifest_accepted, _PAUSES),
+    _planted("any manifest accepted", _FORWARD, _any_manifest_accepted, _PAUSES, 10, 2),
     _planted("retention not held", _LOCAL, _retention_not_held, _SLOW_STORE),
     _planted("deleted before the commit", _LOCAL, _deleted_before_the_commit, _SLOW_STORE),
     _planted("swept before the commit", _SWEPT, _swept_before_the_commit, _CALM),
     _planted("sweep ignores points", _SWEPT, _sweep_ignores_points, _CALM),
-    _planted("sweep deletes uploads", _SWEPT, _sweep_deletes_uploads, _SLOW_STORE, 10, 1),
+    _planted("sweep deletes uploads", _SWEPT, _sweep_deletes_uploads, _SLOW_STORE, 10, 2),
     _planted("leader not refilled", _REPLICA, _leader_not_refilled, short_run(loses_disks=True)),
     _planted("commits not held", _WHOLE, _commits_not_held, _TRANSACTIONS, 20, 1),
     _planted("later commits not held", _WHOLE, _later_commits_not_held, _TRANSACTIONS, 20, 2),

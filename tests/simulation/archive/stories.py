@@ -25,6 +25,7 @@ class Story(ArchiveWorld):
     """Each topic has one partition."""
 
     tell: Callable[[Story], Coroutine[Any, Any, None]]
+    pauses_s = (0,)  # some stories bound the time of an upload
 
     async def trouble_and_recovery(self) -> None:
         await self.tell(self)
