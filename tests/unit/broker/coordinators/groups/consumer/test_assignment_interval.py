@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from random import Random
 
+from broker.coordinators.groups.consumer.group import ConsumerGroup
+from broker.coordinators.groups.consumer.records import StoredCurrent
 from broker.coordinators.groups.modern.records import NOTHING, MemberState
 from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
 from tests.support.coordinators.group_driver import SETTINGS
@@ -96,3 +99,21 @@ async def test_a_large_share_group_waits_too() -> None:
         cluster.advance(1_000)
         await cluster.beat("d")
         assert len(cluster.assigned["d"]) == LARGE // 4
+
+
+def test_holders_are_known_after_any_order_of_assignments_and_tombstones() -> None:
+    """Compaction can also leave a tombstone without its record (KAFKA-17306)."""
+    group, random = ConsumerGroup("g"), Random(1)
+    partitions = [(TOPIC, index) for index in range(6)]
+    model: dict[str, dict[tuple[bytes, int], int]] = {"a": {}, "b": {}, "c": {}}
+    for step in range(300):
+        member_id, epoch = random.choice("abc"), step // 3
+        held = random.sample(partitions, random.randrange(5))
+        assigned, revoked = frozenset(held[:2]), frozenset(held[2:])
+        current = StoredCurrent(epoch, 0, MemberState.STABLE, assigned, revoked)
+        group.replay(group.current_record(member_id, current if held else None))
+        model[member_id] = {one: model[member_id].get(one, epoch) for one in held}
+        since = group.assigned_since.get(member_id, {})
+        assert {one: at for at, some in since.items() for one in some} == model[member_id]
+        taken = {one for other, its in model.items() if other != member_id for one in its}
+        assert {one for one in partitions if not group.is_free(member_id, one)} == taken
