@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 def handle(
     services: BrokerServices, context: RequestContext, request: DeleteGroupsRequest
 ) -> Reply[DeleteGroupsResponse]:
-    group_ids = list(dict.fromkeys(request.groups_names))
+    group_ids = list(dict.fromkeys(paced(request.groups_names)))
     outcomes = outcomes_of(group_ids, services.groups.delete)
     return _respond(outcomes)
 

@@ -32,7 +32,7 @@ async def handle(
 ) -> DeleteShareGroupOffsetsResponse:
     may_read = Permission(services.authorizer, context.session, _READ_TOPIC)
     known = services.groups.topics_view().topics
-    names = dict.fromkeys(topic.topic_name for topic in request.topics)
+    names = dict.fromkeys(topic.topic_name for topic in paced(request.topics))
     allowed = set(filter(may_read.covers, paced(names)))
     deleted = set()
     if allowed:

@@ -38,7 +38,7 @@ _DESCRIBE_TOPIC: Final = Access(
 async def handle(
     services: BrokerServices, context: RequestContext, request: DescribeTransactionsRequest
 ) -> DescribeTransactionsResponse:
-    names = list(dict.fromkeys(request.transactional_ids))
+    names = list(dict.fromkeys(paced(request.transactional_ids)))
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     states = []
     async for name, result in outcomes_of(names, services.transactions.describe):

@@ -44,7 +44,7 @@ async def handle(
 ) -> ShareGroupDescribeResponse:
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     groups = []
-    for group_id in paced(dict.fromkeys(request.group_ids)):
+    for group_id in paced(dict.fromkeys(paced(request.group_ids))):
         try:
             group = await services.groups.ask(DescribeShareGroup(group_id))
             described = _described(group_id, group, services.groups.topics_view().names)

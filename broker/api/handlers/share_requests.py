@@ -17,7 +17,7 @@ from broker.shares.state.interfaces import ShareKey
 from controller.rules import RULES_FEATURE, rules_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.slicing import paced
+from ottla.core.slicing import pause
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
@@ -61,7 +61,8 @@ def share_request(
     check_partition_count(sum(len(topic.partitions) for topic in request.topics))
     partitions: dict[ShareKey, list[AcknowledgementBatch]] = {}
     for topic in request.topics:
-        for partition in paced(topic.partitions):
+        for partition in topic.partitions:
+            pause()
             key = ShareKey(group_id, topic.topic_id, partition.partition_index)
             partitions.setdefault(key, []).extend(partition.acknowledgement_batches)
     converted = ShareRequest(

@@ -53,7 +53,7 @@ def handle(
     services: BrokerServices, context: RequestContext, request: StreamsGroupDescribeRequest
 ) -> Reply[wire.StreamsGroupDescribeResponse]:
     check_level(services.metadata.state)
-    group_ids = list(dict.fromkeys(request.group_ids))
+    group_ids = list(dict.fromkeys(paced(request.group_ids)))
     outcomes = outcomes_of(group_ids, lambda i: services.groups.ask(DescribeStreams(i)))
     return _respond(services, context, request, outcomes)
 

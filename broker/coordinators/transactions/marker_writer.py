@@ -63,7 +63,7 @@ class MarkerWriter:
     ) -> dict[TopicPartition, ErrorCode]:
         codes: dict[TopicPartition, ErrorCode] = {}
         waiting: dict[TopicPartition, asyncio.Future[None]] = {}
-        for partition in paced(dict.fromkeys(partitions)):
+        for partition in paced(dict.fromkeys(paced(partitions))):
             try:
                 if not self._is_mirrored(partition[0]):
                     waiting[partition] = self._append(marker, *partition)

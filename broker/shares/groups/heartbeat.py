@@ -14,7 +14,7 @@ from typing import Final
 from zlib import crc32
 
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.modern.group import JOIN_EPOCH, pause_before_change
+from broker.coordinators.groups.modern.group import JOIN_EPOCH, grouped, pause_before_change
 from broker.coordinators.groups.modern.records import (
     NOTHING,
     StoredEpoch,
@@ -180,7 +180,8 @@ def _append_targets(
     targets = assign({m: member.topics for m, member in members.items()}, topics, group.targets)
     for member_id, target in targets.items():
         if target != group.targets.get(member_id):
-            turn.append(group.target_record(member_id, target))
+            targets[member_id] = grouped(target)
+            turn.append(group.target_record(member_id, targets[member_id]))
     return targets
 
 

@@ -115,7 +115,7 @@ def _respond_to_all(group: ClassicGroup, stored: StoredGroup, turn: Turn[Record]
     assigned = record.group if isinstance(record, GroupRecord) else None
     if assigned is None:
         return
-    for given in assigned.members:
+    for given in paced(assigned.members):
         member = group.members[given.member_id]
         if member.sync_ticket is None:
             continue

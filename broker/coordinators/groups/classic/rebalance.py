@@ -112,7 +112,7 @@ def _complete_join(group: ClassicGroup, join_round: JoinRound, turn: Turn[Record
             f"group {group.group_id}: generation {stored.generation} has {len(stored.members)} "
             f"members, protocol {protocol}, leader {stored.leader_id}"
         )
-    for member in group.members.values():
+    for member in paced(group.members.values()):
         if member.join_ticket is not None:
             turn.respond(member.join_ticket, joined_response(stored, member.member_id))
             member.join_ticket = None

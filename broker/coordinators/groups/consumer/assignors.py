@@ -112,7 +112,7 @@ def assign_uniformly(
         member_id: [
             (topic_id, index)
             for topic_id, indexes in by_topic(paced(previous.get(member_id, ())))
-            for index in indexes
+            for index in paced(indexes)
             if topic_id in subscriptions[member_id] and index < partition_counts.get(topic_id, 0)
         ]
         for member_id in sorted(subscriptions)

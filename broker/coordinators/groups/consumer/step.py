@@ -25,7 +25,7 @@ from broker.coordinators.groups.consumer.records import (
     StoredSubscriber,
 )
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.modern.group import pause_before_change
+from broker.coordinators.groups.modern.group import grouped, pause_before_change
 from broker.coordinators.groups.modern.reconciliation import reconcile
 from broker.coordinators.groups.modern.records import (
     NOTHING,
@@ -114,13 +114,20 @@ def take_step(
             for other_id, target in targets.items():
                 if target != former.get(other_id):
                     _check_target(target, settings)
-                    records.append(group.target_record(other_id, target))
+                    records.append(group.target_record(other_id, grouped(target)))
             records.append(group.target_epoch_record(epoch))
             group.note_assignment(targets, settings.consumer_assignment_interval_ms)
     target = targets.get(member_id, NOTHING)
     is_free = partial(group.is_free, known_id)
     following = reconcile(current, target, target_epoch, step.owned, is_free)
     if is_replaced or following != group.currents.get(member_id):
+        following = StoredCurrent(
+            following.member_epoch,
+            following.previous_epoch,
+            following.state,
+            grouped(following.assigned),
+            grouped(following.pending_revocation),
+        )
         records.append(group.current_record(member_id, following))
     turn.records += records
     group.view_version = view_version

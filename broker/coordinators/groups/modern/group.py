@@ -17,8 +17,10 @@ from broker.coordinators.groups.modern.records import (
     StoredEpoch,
     TargetEpochRecord,
     TargetRecord,
+    TopicPartitions,
     UnitT,
 )
+from broker.coordinators.runtime.partitions import GroupedPartitions, by_topic
 from ottla.core.slicing import FREE_STEPS, paced, pause
 
 JOIN_EPOCH: Final = 0
@@ -29,6 +31,7 @@ SMALL_SIZE_MAX: Final = 500
 MEMBER_SIZE: Final = 10
 """A group is small, and never waits for its next assignment, up to this many partitions. A member
 counts as MEMBER_SIZE partitions. Such an assignment takes a few milliseconds."""
+_UNGROUPED_MAX: Final = 2_000
 MemberT = TypeVar("MemberT")
 CurrentT = TypeVar("CurrentT")
 _ValueT = TypeVar("_ValueT")
@@ -196,6 +199,16 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
 def pause_before_change() -> None:
     """Let a burst of joins or leaves share one slice of a turn. Each costs several heartbeats."""
     pause(FREE_STEPS + 1)
+
+
+def grouped(partitions: TopicPartitions) -> TopicPartitions:
+    """Return an equal set that is quick to encode. Grouping 100,000 partitions by topic takes up to
+    90 ms, so the decision does it: `encode` must not pause."""
+    if len(partitions) <= _UNGROUPED_MAX:
+        return partitions
+    prepared = GroupedPartitions(partitions)
+    prepared.topics = by_topic(paced(partitions))
+    return prepared
 
 
 def put(values: dict[str, _ValueT], key: str, value: _ValueT | None) -> None:

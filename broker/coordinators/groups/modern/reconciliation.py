@@ -159,7 +159,7 @@ def reconcile(
         )
     wanted = target - kept
     free = frozenset(partition for partition in paced(wanted) if is_free(partition))
-    state = MemberState.STABLE if free == wanted else MemberState.UNRELEASED_PARTITIONS
+    state = MemberState.STABLE if len(free) == len(wanted) else MemberState.UNRELEASED_PARTITIONS
     following = type(current)(target_epoch, current.member_epoch, state, kept | free, frozenset())
     is_same = (following.state, following.assigned) == (current.state, current.assigned)
     return current if is_same and current.member_epoch == target_epoch else following

@@ -15,6 +15,7 @@ from broker.coordinators.groups.streams.group import StreamsGroup
 from broker.coordinators.groups.streams.records import DescriptionRecord
 from broker.coordinators.groups.streams.requests import StoreDescription, StreamsHeartbeat
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import paced
 from ottla.protocol.messages.streams_group_topology_description_update_request import (
     StreamsGroupTopologyDescriptionUpdateRequest,
     TopologyDescription,
@@ -29,7 +30,7 @@ def pack(description: TopologyDescription) -> bytes | None:
     """Return the bytes to store, or None if the description is too large."""
     nodes = [node for part in description.subtopologies for node in part.nodes]
     nodes += [node for one in description.global_stores for node in (one.source, one.processor)]
-    names = sum(1 + len(n.source_topics) + len(n.stores) + len(n.successors) for n in nodes)
+    names = sum(1 + len(n.source_topics) + len(n.stores) + len(n.successors) for n in paced(nodes))
     if len(description.subtopologies) + names > DESCRIPTION_NAMES_MAX:
         return None
     data = StreamsGroupTopologyDescriptionUpdateRequest(topology_description=description).encode(0)

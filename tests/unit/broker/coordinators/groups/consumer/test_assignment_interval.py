@@ -8,6 +8,8 @@ from random import Random
 from broker.coordinators.groups.consumer.group import ConsumerGroup
 from broker.coordinators.groups.consumer.records import StoredCurrent
 from broker.coordinators.groups.modern.records import NOTHING, MemberState
+from broker.coordinators.groups.records import encode
+from broker.coordinators.runtime.partitions import GroupedPartitions
 from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
 from tests.support.coordinators.group_driver import SETTINGS
 from tests.support.in_loop import in_loop
@@ -117,3 +119,11 @@ def test_holders_are_known_after_any_order_of_assignments_and_tombstones() -> No
         assert {one: at for at, some in since.items() for one in some} == model[member_id]
         taken = {one for other, its in model.items() if other != member_id for one in its}
         assert {one for one in partitions if not group.is_free(member_id, one)} == taken
+
+
+def test_a_large_assignment_is_grouped_in_the_decision_and_has_the_same_bytes() -> None:
+    group = joined(1, ConsumerDriver(partitions=3_000)).consumers
+    plain = group.target_record("m0", frozenset((TOPIC, index) for index in range(3_000)))
+    for partitions in (group.targets["m0"], group.current("m0").assigned):
+        assert isinstance(partitions, GroupedPartitions)
+        assert encode(group.target_record("m0", partitions)) == encode(plain)
