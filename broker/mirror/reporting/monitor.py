@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from broker.mirror import status
 from broker.mirror.definition import described
-from broker.mirror.reporting import status
 from ottla.core.backup import from_json
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from broker.archive.notes import Notes
 from broker.archive.restore_plan import LEADER_EPOCH_MARGIN
 from broker.mirror.admin import Followed, NewMirror
-from broker.mirror.reporting.status import DELETED
 from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
+from broker.mirror.status import DELETED
 from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
 from ottla.client.cluster import Cluster

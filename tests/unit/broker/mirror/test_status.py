@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from broker.mirror import status
 from broker.mirror.calls import AdminCall
 from broker.mirror.copying.cursor import COPY_ANEW
-from broker.mirror.reporting import status, verify_records
+from broker.mirror.reporting import verify_records
 from broker.mirror.source import SourceError
 from ottla.client.model import OffsetSpec
 from ottla.core.errors import ErrorCode
