@@ -343,7 +343,7 @@ class GroupMachine:
         only_pending = (i for i in self.pending.groups if not self.offsets.has(i))
         with_offsets = chain(self.offsets.group_ids, only_pending)
         only_offsets = (ClassicGroup(i) for i in with_offsets if i not in self.groups)
-        groups = chain(paced(self.groups.values()), only_offsets)
+        groups = paced(chain(self.groups.values(), only_offsets))
         listings = [
             GroupListing(group.group_id, group.protocol_type or "", group.state.value, group.kind)
             for group in groups
