@@ -163,62 +163,58 @@ version: ## Set the version wherever it stands: NEW=0.3.0
 
 # Benchmarks
 
-bench-machine: $(GROUP)test #b# Measure this machine: start, memory, throughput, latency, fail-over; ONLY=one (also groups, scrape, small, access, reset) TRIES=n
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench $(if $(ONLY),--only $(ONLY)) $(if $(TRIES),--tries $(TRIES))
+# The benchmarks of the manual take ROUNDS=n. With RENDER=1 they record their results.
+BENCH = $(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.benchmark
+BENCH_OPTIONS = $(if $(ONLY),--only '$(ONLY)') $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SHORT),--short) \
+  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(RENDER),--render)
 
-bench-services: $(GROUP)test $(if $(findstring kafka,$(or $(SYSTEMS),kafka)),$(KAFKA_JARS)/.ready) #b# The load of 20 services, beside the latest release and Kafka; SYSTEMS=a,b CLIENTS=a,b ONLY=cases ROUNDS=n SECONDS=n WARM_UP=seconds ADD=1 RENDER=1; needs go, java and mvn
-	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.benchmark.services $(if $(SYSTEMS),--systems $(SYSTEMS)) $(if $(CLIENTS),--clients $(CLIENTS)) $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(SERVICES),--services $(SERVICES)) $(if $(ADD),--add) $(if $(RENDER),--render)
+bench-machine: $(GROUP)test #b# Measure this machine; ONLY=start|produce|large|latency|fail-over TRIES=n
+	@$(BENCH).bench $(BENCH_OPTIONS) $(if $(TRIES),--tries $(TRIES))
 
-bench-release: $(GROUP)test #b# Throughput and latency beside the latest release; ROUNDS=n
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.release $(if $(ROUNDS),--pairs $(ROUNDS))
+bench-compare: $(GROUP)test $(KAFKA_JARS)/.ready #b# Ottla beside Apache Kafka or another server; ONLY=a,b WARM_UP=seconds PEER=command; needs java and mvn
+	@$(BENCH).compare $(BENCH_OPTIONS) $(if $(SYSTEMS),--systems $(SYSTEMS))
 
-bench-reading: $(GROUP)test #b# What checked reads and the scrubber cost, beside 0.3.0; ONLY=old,tail,scrub ROUNDS=n
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.reading $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--pairs $(ROUNDS))
+bench-services: $(GROUP)test $(if $(filter kafka,$(or $(BESIDE),kafka)),$(KAFKA_JARS)/.ready) #b# The load of 20 services; ONLY=cases BESIDE=kafka|release|nothing; needs go, java and mvn
+	@$(BENCH).services $(BENCH_OPTIONS) $(if $(BESIDE),--beside $(BESIDE)) $(if $(CLIENT),--client $(CLIENT))
 
-bench-storage: $(GROUP)test #b# Measure recovery after a crash, and 2,000 partitions
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.bench_storage
+bench-partitions: $(GROUP)test #b# Three brokers with many partitions; PARTITIONS=n
+	@$(BENCH).many_partitions $(BENCH_OPTIONS) $(if $(PARTITIONS),--partitions $(PARTITIONS))
 
-bench-archive: $(GROUP)test $(if $(filter folder,$(STORE)),,$(S3_SERVER) $(AZURE_SERVER)) #b# Measure backup, tiered reads and restores; ONLY=cost,latency,sustained,limit,read,restore,requests STORE=folder SHORT=1; needs micromamba and npm
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.archive $(if $(ONLY),--only $(ONLY)) $(if $(STORE),--store $(STORE)) $(if $(SHORT),--short)
+bench-archive: $(GROUP)test #b# Sustained load with and without a backup, and restores; ONLY=sustained|restore
+	@$(BENCH).archive $(BENCH_OPTIONS)
 
-bench-mirror: $(GROUP)test $(KAFKA_JARS)/.ready #b# A mirror link beside MirrorMaker 2, and its memory; ONLY=copy|memory SHORT=1 RENDER=1; needs java and mvn
-	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.benchmark.mirror $(if $(ONLY),--only $(ONLY)) $(if $(SHORT),--short) $(if $(RENDER),--render)
+bench-scale: $(GROUP)test #b# Throughput with 3 to 9 brokers, each on a share of a core; as root
+	@$(BENCH).scale $(BENCH_OPTIONS)
 
-bench-partitions: $(GROUP)test #b# Measure three brokers with many partitions; PARTITIONS=n
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.many_partitions --partitions $(or $(PARTITIONS),10000)
+bench-silence: $(GROUP)test $(KAFKA_JARS)/.ready #b# How long a silent node stops writes; ONLY=faults CLIENTS=a,b; as root, needs java and mvn
+	@$(BENCH).silence $(BENCH_OPTIONS) $(if $(CLIENTS),--clients $(CLIENTS))
 
-bench-scale: $(GROUP)test $(GROUP)benchmark #b# Measure throughput with 1 to 9 brokers, each on a share of a core; as root
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.scale
-
-bench-silence: $(GROUP)test $(KAFKA_JARS)/.ready #b# Measure how long a silent node stops writes; TRIES=n ONLY=faults CLIENTS=a,b; as root, needs java and mvn
-	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.benchmark.silence $(if $(TRIES),--tries $(TRIES)) $(if $(ONLY),--only '$(ONLY)') $(if $(CLIENTS),--clients $(CLIENTS))
-
-bench-compare: $(GROUP)test $(GROUP)benchmark $(KAFKA_JARS)/.ready #b# Ottla and Apache Kafka side by side; ONLY=a,b ROUNDS=n MINUTES=n AIMS=1 SHORT=1 RENDER=1 WARM_UP=seconds PEER=command; needs java, mvn and cc
-	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.benchmark.compare $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SHORT),--short) $(if $(AIMS),--aims) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(RENDER),--render) $(if $(SUSTAINED_MINUTES),--sustained-minutes $(SUSTAINED_MINUTES)) $(if $(SUSTAINED_MB),--sustained-mb $(SUSTAINED_MB)) $(if $(WARM_UP),--warm-up $(WARM_UP)) $(if $(SYSTEMS),--systems $(SYSTEMS))
+bench-listener: $(GROUP)test $(GROUP)benchmark #b# A listener of ottla.app beside FastStream and confluent-kafka loops
+	@$(BENCH).listener $(BENCH_OPTIONS)
 
 bench-neighbours: $(GROUP)test #b# What a busy client costs a quiet one; BOOTSTRAP=host:port of any cluster, ONLY=a,b SECONDS=n
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.compare.neighbours $(if $(BOOTSTRAP),--bootstrap $(BOOTSTRAP)) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS))
+	@$(BENCH).compare.neighbours $(BENCH_OPTIONS) $(if $(BOOTSTRAP),--bootstrap $(BOOTSTRAP))
 
-bench-console: $(GROUP)test #b# Measure the console with 10,000 partitions, its cost for producers, and the HTTP API; ONLY=scale,noise,search,api
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.console $(if $(ONLY),--only $(ONLY)) $(if $(ROUNDS),--rounds $(ROUNDS))
+bench-release: $(GROUP)test #b# Throughput and latency beside the latest release; ROUNDS=n
+	@$(BENCH).release $(if $(ROUNDS),--pairs $(ROUNDS))
 
-bench-registry: $(GROUP)test #b# The schema registry beside Karapace, its check of ids and its loading; ONLY=requests|check|loading; needs OTTLA_KARAPACE
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.registry $(if $(ONLY),--only $(ONLY))
+bench-storage: $(GROUP)test #b# Recovery after a crash, and 2,000 partitions
+	@$(BENCH).bench_storage
 
-bench-listener: $(GROUP)test $(GROUP)benchmark #b# A listener of ottla.app beside FastStream and a confluent-kafka loop; ROUNDS=n ONLY=listener
-	@PYTHONPATH=. $(BIN)/python -m tests.benchmark.listener $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only '$(ONLY)')
+bench-console: $(GROUP)test #b# The console with 10,000 partitions, its cost for producers, and the HTTP API; ONLY=scale,noise,search,api
+	@$(BENCH).console $(BENCH_OPTIONS)
 
 # Campaigns
 
 LISTENER_CHAOS = tests.chaos.listener --app $(APP) $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(PLANTED),--planted $(PLANTED))
 chaos: $(GROUP)test #c# Break a cluster at random under load and account for everything; MINUTES=n SEED=s SECURE=1 LOAD=n KINDS=a,b APP=listener|exactly-once
-	@PYTHONPATH=. $(BIN)/python -m $(if $(APP),$(LISTENER_CHAOS),tests.chaos) $(if $(SECONDS),--seconds $(SECONDS),--minutes $(or $(MINUTES),2)) $(if $(SEED),--seed $(SEED)) $(if $(CLOCK),--clock) $(if $(LOAD),--load $(LOAD)) $(if $(KINDS),--kinds '$(KINDS)') $(if $(SECURE),--secure)
+	@PYTHONPATH=. $(BIN)/python -m $(if $(APP),$(LISTENER_CHAOS),tests.chaos) $(if $(SECONDS),--seconds $(SECONDS),--minutes $(or $(MINUTES),2)) $(if $(SEED),--seed $(SEED)) $(if $(CLOCK),--clock) $(if $(LOAD),--load $(LOAD)) $(if $(KINDS),--kinds '$(KINDS)') $(if $(SECURE),--secure) $(if $(RENDER),--render)
 
 year: $(GROUP)test #c# A year of moved time on a secure cluster with every feature, while its disks rot; MINUTES=n SEED=s
-	@PYTHONPATH=. $(BIN)/python -m tests.chaos.year $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
+	@PYTHONPATH=. $(BIN)/python -m tests.chaos.year $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(RENDER),--render)
 
-damage: $(GROUP)test #c# Damage the files of one node, cut its power or move its clock, and account for everything; as root
-	@PYTHONPATH=. $(BIN)/python -m tests.chaos.damage
+damage: $(GROUP)test #c# Damage the files of one node, cut its power or move its clock, and account for everything; ROUNDS=n; as root
+	@PYTHONPATH=. $(BIN)/python -m tests.chaos.damage $(if $(ROUNDS),--times $(ROUNDS)) $(if $(RENDER),--render)
 
 exactly-once: $(GROUP)test $(if $(filter java,$(CLIENT)),$(KAFKA_JARS)/.ready) #c# Consume-transform-produce under kills; SECONDS=n SEED=s SECURE=1 CLIENT=confluent|java
 	@$(WITH_KAFKA) PYTHONPATH=. $(BIN)/python -m tests.chaos.exactly_once --client $(or $(CLIENT),confluent) --seconds $(or $(SECONDS),60) $(if $(SEED),--seed $(SEED)) $(if $(SECURE),--secure)
@@ -232,8 +228,8 @@ upgrade: $(GROUP)test #c# Upgrade a loaded cluster from each released version to
 kubernetes: $(GROUP)test #c# Install, update, break and resize the Helm chart on a real kubelet, under load; ONLY=steps KEEP=1; as root, needs micromamba
 	@PYTHONPATH=. $(BIN)/python -m tests.kubernetes $(if $(ONLY),--only $(ONLY)) $(if $(KEEP),--keep)
 
-reassign: $(GROUP)test #c# Move a loaded topic of 100 partitions to other brokers and back under kills; RATE=bytes/s WRITE=file
-	@PYTHONPATH=. $(BIN)/python -m tests.chaos.moves $(if $(RATE),--rate $(RATE)) $(if $(RECORDS),--records $(RECORDS)) $(if $(WRITE),--write $(WRITE))
+reassign: $(GROUP)test #c# Move a loaded topic of 100 partitions to other brokers and back under kills; RATE=bytes/s
+	@PYTHONPATH=. $(BIN)/python -m tests.chaos.moves $(if $(RATE),--rate $(RATE)) $(if $(RECORDS),--records $(RECORDS))
 
 simulate-quorum: $(GROUP)test #c# Random faults against the controller quorum; SEEDS=n, PLANTED=1
 	@PYTHONPATH=. $(BIN)/python -m $(if $(PLANTED),tests.simulation.quorum_planted,tests.simulation.quorum_campaign --seeds $(or $(SEEDS),100))

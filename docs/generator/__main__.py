@@ -5,13 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 from docs.generator.command_line import command_line
-from docs.generator.measurements import measurements
+from docs.generator.measurements import measured_files
+from docs.generator.results import load
 from docs.generator.rights import rights
 from docs.generator.settings import settings
 
+ROOT = Path(__file__).parents[2]
 PAGES = {
     "command-line.md": command_line,
-    "measurements.md": measurements,
     "rights.md": rights,
     "settings.md": settings,
 }
@@ -19,7 +20,12 @@ PAGES = {
 
 def main() -> None:
     for name, page in PAGES.items():
-        (Path(__file__).parents[1] / "reference" / name).write_text(page(), "utf-8")
+        (ROOT / "docs/reference" / name).write_text(page(), "utf-8")
+    for plot in ROOT.glob("docs/reference/plots/*.svg"):
+        plot.unlink()
+    for path, text in measured_files(load(), (ROOT / "README.md").read_text("utf-8")).items():
+        (ROOT / path).parent.mkdir(exist_ok=True)
+        (ROOT / path).write_text(text, "utf-8")
 
 
 if __name__ == "__main__":

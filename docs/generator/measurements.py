@@ -1,54 +1,101 @@
-"""docs/reference/measurements.md, from the text in measurements.md.in and the recorded results.
+"""docs/reference/measurements.md, its plots and the README's figures, from the result files.
 
-In the text, `{{ NAME }}` stands for all runs of tests/benchmark/results/NAME.json.
-`{{ NAME: MEASURE }}` stands for three cells of a comparison: Ottla, Kafka and the release.
+In measurements.md.in, `{{ NAME }}` stands for the table of NAME.json, and `{{ NAME.svg }}` for a
+plot. `{{ campaigns }}` and `{{ runs }}` combine several files. An absent result is left out.
 """
 
 from __future__ import annotations
 
-import json
 import re
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
+from docs.generator.plots import bar_chart
+from docs.generator.results import Figure, Result, figure_table
 from docs.generator.tables import table
 
 TEMPLATE = Path(__file__).with_name("measurements.md.in")
-RESULTS = Path(__file__).parents[2] / "tests" / "benchmark" / "results"
-_ROWS_UNFOLDED_MAX = 20
+PAGE = "docs/reference/measurements.md"
+HEADLINES = (
+    "start to the first acknowledged record",
+    "memory of an idle node",
+    "writes resume after `kill -9` of a leader",
+    "produce, librdkafka",
+    "consume, librdkafka",
+    "p99 latency at 20,000 records/s",
+    "requests on 1,000 connections",
+    "median delay beside a bulk producer",
+    "median delay beside a compacted topic",
+)
+"""The rows of the comparison that the README and the first plot show."""
+Results = Mapping[str, Result]
 
 
-def measurements(results: Path = RESULTS) -> str:
-    def filled(match: re.Match[str]) -> str:
-        name, _, measure = match[1].partition(": ")
-        runs = json.loads((results / f"{name}.json").read_text("utf-8"))
-        if not runs:
-            return "– | – | –" if measure else "No run is recorded."
-        return _cells(runs, measure) if measure else "\n\n".join(map(_run, runs))
+def measured_files(results: Results, readme: str) -> dict[str, str]:
+    """The text of each file, by its path in the repository."""
+    plots = {
+        "comparison.svg": (
+            "Beside Kafka: longer is better for rates, shorter for time and memory",
+            _headlines(results),
+        ),
+        "services.svg": ("Median latency of 20 services", _figures(results, "services", "median")),
+        "connections.svg": ("Produce requests of 1 KB", _figures(results, "connections", "Ottla")),
+        "scaling.svg": (
+            "Throughput of brokers that each have a small share of a core",
+            _figures(results, "scale", "throughput"),
+        ),
+    }
+    files = {"README.md": _readme(results, readme)}
+    blocks = {name: figure_table(result.figures) for name, result in results.items()}
+    blocks |= {"campaigns": _campaigns(results), "runs": _runs(results)}
+    for name, (title, figures) in plots.items():
+        if figures:
+            files[f"docs/reference/plots/{name}"] = bar_chart(title, figures)
+            blocks[name] = f"![{title}](plots/{name})\n"
+    template = TEMPLATE.read_text("utf-8")
+    page = re.sub(r"\{\{ (.+?) \}\}\n", lambda found: blocks.get(found[1], ""), template)
+    return files | {PAGE: re.sub(r"\n{3,}", "\n\n", page).rstrip() + "\n"}
 
-    return re.sub(r"\{\{ (.+?) \}\}", filled, TEMPLATE.read_text("utf-8"))
+
+def _figures(results: Results, name: str, *columns: str) -> list[Figure]:
+    figures = results[name].figures if name in results else []
+    return [one for one in figures if one.column in columns and one.ottla]
 
 
-def _run(run: dict[str, Any]) -> str:
-    command = f"`{run['command']}`. " if run["command"] else ""
-    source = f"> {command}Ottla {run['release']}, {run['date']}. {run['conditions']}."
-    return "\n\n".join([source, *map(_part, run["parts"])])
+def _headlines(results: Results) -> list[Figure]:
+    by_row = {one.row: one for name in results for one in _figures(results, name, "Ottla")}
+    return [by_row[row] for row in HEADLINES if row in by_row]
 
 
-def _part(part: str | list[list[str]]) -> str:
-    if isinstance(part, str):
-        return part
-    head, *rows = part
-    if len(rows) <= _ROWS_UNFOLDED_MAX:
-        return table(head, rows).rstrip()
-    return f"<details><summary>{len(rows)} rows</summary>\n\n{table(head, rows)}\n</details>"
+def _readme(results: Results, readme: str) -> str:
+    """Replace the text between `<!-- NAME -->` and `<!-- /NAME -->`."""
+    for name, figures in (
+        ("services", _figures(results, "services", "median", "p99")),
+        ("comparison", _headlines(results)),
+    ):
+        sources = {
+            f"Ottla {result.release} on {result.hardware}"
+            for result in results.values()
+            if any(one in figures for one in result.figures)
+        }
+        text = f"\n{figure_table(figures, ranges=False)}\n{'; '.join(sorted(sources))}.\n\n"
+        before, after = re.split(
+            rf"(?s)(?<=<!-- {name} -->\n).*(?=<!-- /{name} -->)", readme, maxsplit=1
+        )
+        readme = before + (text if figures else "") + after
+    return readme
 
 
-def _cells(runs: list[dict[str, Any]], measure: str) -> str:
-    for run in runs:
-        for row in (row for part in run["parts"] if isinstance(part, list) for row in part):
-            if row[0] == measure:
-                unit, *spreads = row[1:4]
-                medians = [re.sub(r"^([^ †]+)(†?).*", rf"\1 {unit}\2", one) for one in spreads]
-                return " | ".join([*medians, run["release"]])
-    raise ValueError(f"{TEMPLATE.name} quotes {measure!r}, but no recorded run has this measure")
+def _campaigns(results: Results) -> str:
+    rows = [{"campaign": f"`{name}`"} | one.row for name, one in results.items() if one.row]
+    return table([*rows[0]], [[*row.values()] for row in rows]) if rows else ""
+
+
+def _runs(results: Results) -> str:
+    """One table for each release and machine."""
+    machines: dict[str, set[tuple[str, ...]]] = {}
+    for one in results.values():
+        row = f"`{one.command}`", str(one.rounds), one.date, ", ".join(one.software)
+        machines.setdefault(f"Ottla {one.release} on {one.hardware}", set()).add(row)
+    head = ["command", "rounds", "date", "software"]
+    return "\n".join(f"{name}:\n\n{table(head, sorted(rows))}" for name, rows in machines.items())

@@ -23,14 +23,9 @@ import confluent_kafka
 
 from ottla.record.build import build_batch
 from ottla.testing import Cluster
-from tests.benchmark.access import access
 from tests.benchmark.fail_over import fail_over
-from tests.benchmark.groups import coordinator_move, groups
 from tests.benchmark.measure import Brokers, Measure, print_table
 from tests.benchmark.requests import produce_request, read_response
-from tests.benchmark.reset import reset
-from tests.benchmark.scrape import scrape
-from tests.benchmark.small import small
 from tests.benchmark.start import start
 from tests.support.cluster.topics import create_topic
 
@@ -130,13 +125,11 @@ def produce_large_requests(
 ) -> None:
     """Requests of 1 MB that are encoded once: almost all of the work is the brokers'."""
     label = "all" if acks == -1 else str(acks)
-    aim = "150 MB/s" if acks == -1 and factor == 3 else ""
-    rate = Measure(f"produce 1 MB requests, acks={label}, {factor} replicas", "MB/s", False, aim)
+    rate = Measure(f"produce 1 MB requests, acks={label}, {factor} replicas", "MB/s", False)
     cost = Measure(
         f"brokers' CPU, 1 MB requests, acks={label}, {factor} replicas",
         "s/GB",
         True,
-        "1.0 s/GB" if factor == 1 else "",
     )
     topic = f"large-{label}-{factor}"
     create_topic(cluster.bootstrap, topic, partitions=1, replication_factor=factor)
@@ -177,7 +170,7 @@ def latency_at_low_load(cluster: Cluster, measures: list[Measure], tries: int) -
     batch = bytes(build_batch([(b"key", os.urandom(100), (), 1_700_000_000_000)]))
     request = produce_request(topic, 0, -1, batch)
     p50 = Measure("acks=all latency at low load, p50", "ms", True)
-    p99 = Measure("acks=all latency at low load, p99", "ms", True, "5 ms")
+    p99 = Measure("acks=all latency at low load, p99", "ms", True)
     brokers = Brokers(cluster)
     host, _, port = cluster.address(cluster.leader(topic, 0)).partition(":")
     for _ in range(tries):
@@ -201,12 +194,7 @@ def latency_at_low_load(cluster: Cluster, measures: list[Measure], tries: int) -
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="one try each, less data")
-    parser.add_argument(
-        "--only",
-        default="",
-        help="start, produce, large, latency, fail-over or coordinator-move; only by name: groups, "
-        "scrape, small, access, reset",
-    )
+    parser.add_argument("--only", choices=("start", "produce", "large", "latency", "fail-over"))
     parser.add_argument("--json", action="store_true", help="print JSON instead of the table")
     parser.add_argument("--tries", type=int, default=None, help="of each start or fail-over")
     options = parser.parse_args()
@@ -215,7 +203,7 @@ def main() -> None:
     measures: list[Measure] = []
 
     def wanted(name: str) -> bool:
-        return options.only in ("", name)
+        return options.only in (None, name)
 
     print(
         f"{platform.platform()}, {os.cpu_count()} cores, Python {platform.python_version()}, "
@@ -243,18 +231,6 @@ def main() -> None:
     if wanted("fail-over"):
         kills = 1 if options.quick else options.tries or 5
         fail_over(measures, kills, pauses=options.tries or 1)
-    if options.only == "groups":
-        groups(measures, options.tries or 1)
-    if wanted("coordinator-move"):
-        coordinator_move(measures, 1 if options.quick else options.tries or 3)
-    if options.only == "scrape":
-        scrape(measures, options.tries or 10)
-    if options.only == "reset":
-        reset(measures, options.tries or 20)
-    if options.only == "small":
-        small(measures, options.tries or tries)
-    if options.only == "access":
-        access(measures, options.tries or 10)
     if options.json:
         print(json.dumps([measure.__dict__ for measure in measures]))
     else:

@@ -66,7 +66,7 @@ def scan(measures: list[Measure], tries: int, total: int) -> None:
     ):
         written = int(total * part)
         name = f"scan {written / GB:.2f} GB, batches of {size:,} B, {logs} log(s)"
-        warm = Measure(f"{name}, in the page cache", "s/GB", True, "2 s/GB")
+        warm = Measure(f"{name}, in the page cache", "s/GB", True)
         cold = Measure(f"{name}, from the disk", "s/GB", True)
         with tempfile.TemporaryDirectory(prefix="ottla-bench-") as folder:
             note(f"{name}: writing")
@@ -201,8 +201,8 @@ class Steps:
         work()
         self.add(name, unit, time.monotonic() - began)
 
-    def add(self, name: str, unit: str, value: float, aim: str = "") -> None:
-        measure = Measure(f"{self._label}: {name}", unit, True, aim)
+    def add(self, name: str, unit: str, value: float) -> None:
+        measure = Measure(f"{self._label}: {name}", unit, True)
         measure.values.append(value)
         self._measures.append(measure)
 
@@ -214,7 +214,7 @@ class Steps:
             self.add(f"memory {after}", "MiB", resident_kb / 1024)
         else:
             each = (resident_kb - self._empty_kb) / self._partitions
-            self.add(f"memory a partition {after}", "KiB", each, "30 KiB")
+            self.add(f"memory a partition {after}", "KiB", each)
         nodes = [Path(f"/proc/{cluster.pid(node)}/fd") for node in cluster.running]
         self.add(f"descriptors {after}", "", max(len(list(node.iterdir())) for node in nodes))
 

@@ -105,11 +105,11 @@ class FailOvers:
 
 def fail_over(measures: list[Measure], kills: int, pauses: int) -> None:
     """So many tries of each kill and of the pause."""
-    leader = Measure("kill -9 of a leader → next acknowledged write", "s", True, "1 s")
-    admin = Measure("kill -9 of the active controller → next admin call", "s", True, "2 s")
-    both = Measure("kill -9 of a process that is both → next acknowledged write", "s", True, "2 s")
+    leader = Measure("kill -9 of a leader → next acknowledged write", "s", True)
+    admin = Measure("kill -9 of the active controller → next admin call", "s", True)
+    both = Measure("kill -9 of a process that is both → next acknowledged write", "s", True)
     gap = Measure("longest gap between acknowledgements of these", "s", True)
-    fenced = Measure("SIGSTOP of the active controller, a leader → fenced", "s", True, "2 s")
+    fenced = Measure("SIGSTOP of the active controller, a leader → fenced", "s", True)
     written = Measure("the same → next acknowledged write", "s", True)
     rejoined = Measure("SIGCONT after 30 s → a member and in sync", "s", True)
     with Cluster(brokers=3) as cluster:

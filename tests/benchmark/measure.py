@@ -19,7 +19,6 @@ class Measure:
     name: str
     unit: str
     lower_is_better: bool
-    aim: str = ""
     values: list[float] = field(default_factory=list)
     cpu_seconds: list[float] = field(default_factory=list)
 
@@ -33,7 +32,6 @@ class Measure:
             f"{_figure(worst)} {self.unit}",
             str(len(self.values)),
             cpu,
-            self.aim,
         ]
 
 
@@ -65,7 +63,7 @@ class Brokers:
 
 
 def print_table(measures: list[Measure]) -> None:
-    rows = [["measure", "median", "worst", "tries", "brokers' CPU s", "aim"]]
+    rows = [["measure", "median", "worst", "tries", "brokers' CPU s"]]
     rows += [measure.row() for measure in measures if measure.values]
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
     for row in rows:

@@ -1,64 +1,101 @@
-"""The data files in results/, from which `make generate` writes docs/reference/measurements.md."""
+"""Collects figures, and writes the result files from which `make generate` makes the manual's."""
 
 from __future__ import annotations
 
-import itertools
+import argparse
 import json
 import os
 import platform
 import re
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 
 import ottla
-
-FOLDER = Path(__file__).with_name("results")
-Part = str | list[list[str]]
-"""A paragraph, or a table whose first row is its head."""
+from docs.generator.results import FOLDER, ROUNDS_MIN, Figure, Result, figure_table
 
 
-@dataclass(frozen=True, slots=True)
-class Run:
-    """The results of one command. A data file is a JSON list of runs."""
+class Figures(list[Figure]):
+    def at(self, row: str, column: str, unit: str) -> Figure:
+        """Adds the figure if it is new."""
+        for figure in self:
+            if (figure.row, figure.column) == (row, column):
+                return figure
+        self.append(Figure(row, column, unit))
+        return self[-1]
 
-    command: str
-    release: str
-    date: str
-    conditions: str
-    parts: list[Part]
-
-    @classmethod
-    def today(cls, command: str, markdown: str, *conditions: str) -> Run:
-        """A run of this checkout on this machine, from the report that it printed."""
-        date = datetime.now(UTC).date().isoformat()
-        everything = "; ".join([machine(), *conditions])
-        return cls(command, ottla.__version__, date, everything, parts_of(markdown))
+    def note(self, row: str, value: float, unit: str, column: str = "Ottla") -> None:
+        """Add Ottla's value of one round."""
+        self.at(row, column, unit).ottla.append(value)
+        print(f"  {row}, {column}: {value:.4g} {unit}", flush=True)
 
 
-def parts_of(markdown: str) -> list[Part]:
-    """Split a report into paragraphs and tables. No cell may contain `|`."""
-    parts: list[Part] = []
-    for block in markdown.split("\n\n"):
-        lines = block.strip().splitlines()
-        for is_table, group in itertools.groupby(lines, lambda line: line.startswith("|")):
-            if is_table:
-                head, _, *rows = ([c.strip() for c in line[1:-1].split("|")] for line in group)
-                parts.append([head, *rows])
-            else:
-                parts.append("\n".join(group))
-    return parts
+class Parser(argparse.ArgumentParser):
+    """The options of `make bench WHAT=what`. Each is the Makefile's variable of the same name."""
+
+    def __init__(self, what: str, description: str | None) -> None:
+        super().__init__(prog=f"make bench WHAT={what}", description=description)
+        self.add_argument("--rounds", type=int, default=ROUNDS_MIN)
+        self.add_argument("--render", action="store_true", help="replace the result file")
+
+    def command(self, options: argparse.Namespace) -> str:
+        """The command that repeats the run."""
+        words = [self.prog]
+        for name, value in vars(options).items():
+            if name != "render" and value != self.get_default(name):
+                text = "1" if value is True else str(value)
+                words.append(f"{name.upper()}={repr(text) if ' ' in text else text}")
+        return " ".join(words)
+
+    def report(
+        self, options: argparse.Namespace, name: str, figures: Sequence[Figure], *software: str
+    ) -> None:
+        """Print the table. With --render, also replace the result file `name`."""
+        print(f"\n{figure_table(figures)}", flush=True)
+        if options.render and figures:
+            rounds = min(len(figure.ottla) for figure in figures)
+            _save(name, self.command(options), software, rounds, figures, {})
 
 
-def save(file: Path, runs: Sequence[Run]) -> None:
-    """Replace all runs of `file`. Each row of a table gets one line, so that a diff is readable."""
-    text = json.dumps([asdict(run) for run in runs], indent=1, ensure_ascii=False)
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(re.sub(r"\n {5}|\n {4}(?=\])", " ", text) + "\n", "utf-8")
+def record_campaign(
+    name: str, command: str, *, rounds: int, faults: str, acknowledged: int, lost: int, passed: bool
+) -> None:
+    row = {
+        "faults": faults,
+        "acknowledged records": f"{acknowledged:,}",
+        "lost": f"{lost:,}",
+        "all checks": "passed" if passed else "**failed**",
+    }
+    _save(name, command, (), rounds, (), row)
 
 
-def machine() -> str:
+def _save(
+    name: str,
+    command: str,
+    software: Sequence[str],
+    rounds: int,
+    figures: Sequence[Figure],
+    row: dict[str, str],
+) -> None:
+    result = Result(
+        command=command,
+        release=ottla.__version__,
+        date=datetime.now(UTC).date().isoformat(),
+        hardware=_hardware(),
+        software=[f"Python {platform.python_version()}", *software],
+        rounds=rounds,
+        figures=[*figures],
+        row=row,
+    )
+    fields = json.loads(json.dumps(asdict(result)), parse_float=lambda text: round(float(text), 5))
+    text = json.dumps(fields, indent=1, ensure_ascii=False)
+    FOLDER.mkdir(exist_ok=True)
+    one_line_each = re.sub(r"\n {3,}|\n {2}(?=\})", " ", text)  # so that a diff is readable
+    (FOLDER / f"{name}.json").write_text(one_line_each + "\n", "utf-8")
+
+
+def _hardware() -> str:
     cpu_info = Path("/proc/cpuinfo")
     found = cpu_info.exists() and re.search(r"^model name\s*: (.*)$", cpu_info.read_text(), re.M)
     memory_gib = round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30)

@@ -19,8 +19,8 @@ from functools import partial
 from pathlib import Path
 
 from ottla.record.build import build_batch
+from tests.benchmark.pipelined_load import PARTITIONS, Connection, drive
 from tests.benchmark.requests import produce_request, read_response
-from tests.benchmark.small import PARTITIONS, Connection, drive
 from tests.upgrade.releases import RELEASES, released
 
 LOADS = (

@@ -40,9 +40,9 @@ def start(measures: list[Measure], tries: int) -> None:
 def _ottla_up(measures: list[Measure], tries: int) -> None:
     """From typing the command to a record that three replicas of a new topic have."""
     ready = Measure("`ottla up --detach` returns", "s", True)
-    record = Measure("`ottla up` to first acknowledged record", "s", True, "0.6 s")
+    record = Measure("`ottla up` to first acknowledged record", "s", True)
     memory = {
-        field: Measure(f"idle memory of a node, {field.upper()}", "MB", True, "40 MB")
+        field: Measure(f"idle memory of a node, {field.upper()}", "MB", True)
         for field in ("Rss", "Pss")
     }
     for attempt in range(tries + 1):
@@ -71,8 +71,8 @@ def _ottla_up(measures: list[Measure], tries: int) -> None:
 
 
 def _test_clusters(measures: list[Measure], tries: int) -> None:
-    first = Measure("`Cluster` ready, the first of a process", "s", True, "0.5 s")
-    later = Measure("`Cluster` ready, a later one", "s", True, "0.5 s")
+    first = Measure("`Cluster` ready, the first of a process", "s", True)
+    later = Measure("`Cluster` ready, a later one", "s", True)
     for _ in range(tries):
         printed = subprocess.check_output([sys.executable, "-I", "-c", _TEST_RUN], timeout=150)
         for measure, seconds in zip((first, later), printed.split(), strict=True):

@@ -18,7 +18,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ottla.testing import Cluster
+from tests.benchmark.recorded import record_campaign
 from tests.chaos.campaign import SETTINGS, Campaign
+from tests.chaos.checker import Kind
 from tests.chaos.clients import CLIENT_LOG
 from tests.chaos.faults import KINDS
 from tests.chaos.hosts import (
@@ -96,6 +98,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     result = run(folder, plan, say)
     say(f"the end\n{table(result.rows)}\n{summary(result)}")
+    if options.render:
+        record_campaign(
+            "chaos",
+            again + " CLOCK=1" * options.clock,
+            rounds=result.rounds,
+            faults=f"{sum(row.times for row in result.rows.values())} of {len(result.rows)} kinds",
+            acknowledged=result.acknowledged,
+            lost=sum(violation.kind is Kind.LOST for violation in result.violations),
+            passed=result.is_clean,
+        )
     if options.json:
         print(json.dumps(result.as_json()))
     if result.is_clean and not options.keep:
@@ -119,6 +131,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--no-churn", action="store_true", help="no topics that come and go")
     parser.add_argument("--keep", action="store_true", help="keep the folder in any case")
     parser.add_argument("--json", action="store_true", help="the result as JSON")
+    parser.add_argument("--render", action="store_true", help="record the result for the manual")
     return parser
 
 

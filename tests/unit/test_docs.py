@@ -9,6 +9,8 @@ import pytest
 import yaml
 
 from docs.generator.__main__ import PAGES
+from docs.generator.measurements import measured_files
+from docs.generator.results import load
 from ottla.client import Admin
 from ottla.core.problems import ProblemKind
 
@@ -111,15 +113,6 @@ def test_troubleshooting_quotes_real_log_lines_and_metrics():
             assert words.strip() in source, quote
 
 
-def test_the_results_in_the_readme_are_those_of_the_measurements():
-    def figures(text):
-        """Times and rates, in seconds and MB/s, with two significant digits."""
-        found = re.findall(r"([\d,.]+) (ms|s|MB/s)\b", text)
-        scaled = (float(n.replace(",", "")) / (1000 if unit == "ms" else 1) for n, unit in found)
-        return {f"{value:.2g}" for value in scaled}
-
-    results = (ROOT / "README.md").read_text("utf-8").partition("- **Best:**")[2]
-    summary = (DOCS / "reference/measurements.md").read_text("utf-8").partition("## Summary")[2]
-    named = figures(results.partition("\n\n")[0])
-    assert named
-    assert named <= figures(summary.partition("\n## ")[0])
+def test_the_measured_figures_are_those_of_the_result_files():
+    for path, text in measured_files(load(), (ROOT / "README.md").read_text("utf-8")).items():
+        assert (ROOT / path).read_text("utf-8") == text, "run `make generate`"

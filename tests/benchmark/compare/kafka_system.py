@@ -9,6 +9,7 @@ of the storage is not part of a start: it is done once, and its result copied.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -67,6 +68,12 @@ _END_SECONDS_MAX = 30
 
 def class_path() -> str:
     return os.path.join(os.environ[JARS_VARIABLE], "*")
+
+
+def kafka_versions() -> list[str]:
+    (jar,) = Path(class_path()).parent.glob("kafka_2.13-*.jar")
+    java_version = re.findall(r'version "(.+?)"', subprocess.getoutput("java -version"))[0]
+    return [f"Kafka {jar.stem.removeprefix('kafka_2.13-')}", f"Java {java_version}"]
 
 
 class KafkaSystem(System):
@@ -137,9 +144,6 @@ class KafkaSystem(System):
     def close(self) -> None:
         self.kill_all()
         shutil.rmtree(self._folder, ignore_errors=True)
-
-    def log_directories(self) -> list[Path]:
-        return [self._folder / f"node-{node_id}" / "data" for node_id in NODES]
 
     def _prepare(self, node_id: int) -> None:
         folder = self._folder / f"node-{node_id}"

@@ -26,10 +26,10 @@ from confluent_kafka import KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec  # type: ignore[attr-defined]
 from confluent_kafka.cimpl import NewTopic
 
+from docs.generator.results import rounded
+from docs.generator.tables import table
 from ottla.testing import Cluster
 from tests.benchmark.compare.open_loop import quantile
-from tests.benchmark.compare.render import figure, table
-from tests.benchmark.compare.samples import Measure
 from tests.benchmark.compare.session import QUIET, Session, create_topics
 from tests.benchmark.compare.system import PARTITIONS
 from tests.support.waiting import attempts
@@ -241,17 +241,14 @@ def run(session: Session) -> None:
 
     def measure(producer: Producer, name: str) -> None:
         row = neighbourhood.measure(producer, name, 1.0 if session.is_short else SECONDS)
-        key, neighbour = f"neighbours/{name}", NEIGHBOURS[name]
-        for part, value_ms in (("p50", row.p50_ms), ("p99", row.p99_ms)):
-            session.note(
-                Measure(f"{key}/{part}", f"{neighbour.title}: {part}", "ms", True), value_ms
-            )
+        neighbour = NEIGHBOURS[name]
+        for part, value_ms in (("median", row.p50_ms), ("p99", row.p99_ms)):
+            session.note(f"{part} delay {neighbour.title}", value_ms, "ms")
         if neighbour.unit:
-            title = f"{neighbour.title}: the neighbour"
-            session.note(Measure(f"{key}/throughput", title, neighbour.unit, False), row.throughput)
+            session.note(f"throughput of the {name} load", row.throughput, neighbour.unit)
 
     with neighbourhood.quiet_producer() as producer:
-        for name in NEIGHBOURS:
+        for name in ("bulk", "compacted"):
             session.when_warm(partial(measure, producer, name))
 
 
@@ -276,10 +273,10 @@ def main() -> None:
                 neighbourhood.measure(producer, name, options.seconds),
                 NEIGHBOURS[name],
             )
-            delays = map(figure, (row.p50_ms, row.p99_ms, row.worst_ms))
-            throughput = f"{figure(row.throughput)} {neighbour.unit}" if neighbour.unit else ""
+            delays = map(rounded, (row.p50_ms, row.p99_ms, row.worst_ms))
+            throughput = f"{rounded(row.throughput)} {neighbour.unit}" if neighbour.unit else ""
             rows.append([neighbour.title, *delays, throughput])
-    print(table(rows))
+    print(table(rows[0], rows[1:]))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """A Kafka-compatible cluster of three brokers that a command of the user starts.
 
-docs/internals/contributing.md describes the commands. Only their own process groups receive
+../README.md describes the commands. Only their own process groups receive
 signals: the process ids that the user reports serve to read CPU time and memory.
 """
 
@@ -39,10 +39,8 @@ class Peer:
                 raise ValueError(f"PEER_ADDRESSES must be host:port,…, not '{self.addresses}'")
 
     @property
-    def unsupported(self) -> set[str]:
-        """The families that cannot be measured."""
-        can_kill_nodes = NODE in self.start and not (self.pids or self.stop)
-        return {"tls"} if can_kill_nodes else {"tls", "fail-over", "unclean-stop"}
+    def can_kill_nodes(self) -> bool:
+        return NODE in self.start and not (self.pids or self.stop)
 
 
 class PeerSystem(System):
@@ -61,10 +59,6 @@ class PeerSystem(System):
     @property
     def bootstrap(self) -> str:
         return self._peer.addresses
-
-    @property
-    def tls_bootstrap(self) -> str:
-        raise RuntimeError("a peer has no addresses for TLS")
 
     def address(self, node_id: int) -> str:
         with self._admin() as admin:
@@ -143,9 +137,6 @@ class PeerSystem(System):
         finally:
             self.kill_all()
             shutil.rmtree(self._folder, ignore_errors=True)
-
-    def log_directories(self) -> list[Path]:
-        return [self._folder / "data"]
 
     def _run(self, command: str) -> str:
         return subprocess.check_output(

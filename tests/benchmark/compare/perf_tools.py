@@ -1,4 +1,4 @@
-"""Apache Kafka's own ProducerPerformance, ConsumerPerformance and EndToEndLatency.
+"""Apache Kafka's own ProducerPerformance and ConsumerPerformance.
 
 Run as bin/kafka-*-perf-test.sh runs them (512 MiB of heap), with the defaults of the Java clients
 unless a measure says otherwise. MB are 1,000,000 bytes of payload.
@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 import subprocess
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from tests.benchmark.compare.kafka_system import class_path
 
@@ -17,16 +16,6 @@ MB = 1_000_000
 TOOL_SECONDS_MAX = 180
 _SENT = re.compile(r"^(\d+) records sent, ", re.M)
 _STEADY = re.compile(r"^\d+ steady state records sent, ([\d.]+) records/sec", re.M)
-_ROUND_TRIP = re.compile(r"^Percentiles: 50th = (\d+), 99th = (\d+), 99.9th = (\d+)", re.M)
-
-
-@dataclass(frozen=True, slots=True)
-class RoundTrip:
-    """Milliseconds from sending a record to having received it, one at a time."""
-
-    p50_ms: float
-    p99_ms: float
-    p999_ms: float
 
 
 def producer_performance(
@@ -68,20 +57,6 @@ def consumed_mb_per_second(said: str, size: int, count: int) -> float:
         if len(fields) == 10 and fields[4].isdigit() and int(fields[4]) >= count:
             return float(fields[9]) * size / MB
     raise RuntimeError(f"ConsumerPerformance did not read {count} records: {said[-2000:]}")
-
-
-def end_to_end_latency(bootstrap: str, topic: str, count: int, size: int) -> RoundTrip:
-    """With acks=all, the next record once the last was received."""
-    said = _run("org.apache.kafka.tools.EndToEndLatency", bootstrap, topic, str(count), "all",
-                str(size))  # fmt: skip
-    return round_trip(said)
-
-
-def round_trip(said: str) -> RoundTrip:
-    found = _ROUND_TRIP.search(said)
-    if found is None:
-        raise RuntimeError(f"EndToEndLatency printed no percentiles: {said[-2000:]}")
-    return RoundTrip(*(float(value) for value in found.groups()))
 
 
 def _run(name: str, *arguments: str) -> str:

@@ -13,7 +13,7 @@ import confluent_kafka
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from tests.benchmark.compare.samples import COMPILER_CORES_MAX, Measure, Results
+from tests.benchmark.compare.samples import COMPILER_CORES_MAX, Sample
 from tests.benchmark.compare.system import PARTITIONS, System
 
 GB = 1e9
@@ -25,7 +25,7 @@ _DELETION_SECONDS = 1.5  # more than log.segment.delete.delay.ms
 
 @dataclass(slots=True)
 class WarmUp:
-    """The time that one system may still spend on warming up in this round."""
+    """The time that one system may still spend on warming up."""
 
     seconds_left: float = 0.0
 
@@ -33,26 +33,25 @@ class WarmUp:
 @dataclass(slots=True)
 class Session:
     system: System
-    results: Results
-    round: int
     is_short: bool
     warm_up: WarmUp = field(default_factory=WarmUp)
+    samples: list[Sample] = field(default_factory=list)
     _topics: list[str] = field(default_factory=list)
 
     @property
     def bootstrap(self) -> str:
         return self.system.bootstrap
 
-    def note(self, measure: Measure, value: float) -> None:
-        self.results.note(measure, self.system.name, self.round, value)
-        print(f"  {self.system.name:6} {measure.title}: {value:.4g} {measure.unit}", flush=True)
+    def note(self, row: str, value: float, unit: str) -> None:
+        self.samples.append(Sample(self.system.name, row, value, unit))
+        print(f"  {self.system.name:6} {row}: {value:.4g} {unit}", flush=True)
 
     def when_warm(self, step: Callable[[], object], attempts: int = 3) -> None:
         """Run `step`, which notes samples. If they are cold, they count as warm-up, and it repeats.
 
         The samples of the last attempt stay, with the cores that the JIT compilers used.
         """
-        samples = self.results.samples
+        samples = self.samples
         first = len(samples)
         for attempt in range(1, attempts + 1):
             del samples[first:]
@@ -71,25 +70,13 @@ class Session:
         """Of messages: a tenth in the short form."""
         return max(1, count // 10) if self.is_short else count
 
-    def new_topic(
-        self,
-        partitions: int = PARTITIONS,
-        replication_factor: int = 3,
-        settings: dict[str, str] | None = None,
-    ) -> str:
+    def new_topic(self) -> str:
         """A topic of its own name with a leader of every partition and all replicas in sync."""
-        name = self.topic_name()
-        create_topics(
-            self.bootstrap, [NewTopic(name, partitions, replication_factor, config=settings or {})]
-        )
+        self._topics.append(name := f"compare-{next(_TOPICS)}")
+        create_topics(self.bootstrap, [NewTopic(name, PARTITIONS, 3)])
         self.system.leaders(name)
         self.system.wait_in_sync(name)
         return name
-
-    def topic_name(self) -> str:
-        """A new name, of a topic that `delete_topics` deletes."""
-        self._topics.append(f"compare-{next(_TOPICS)}")
-        return self._topics[-1]
 
     def delete_topics(self, *, settle: bool = True) -> None:
         """With `settle`, wait until the disk is idle, so that the next measure inherits no work."""
@@ -104,15 +91,12 @@ class Session:
             os.sync()
 
     @contextlib.contextmanager
-    def cpu_per_gb(
-        self, title: str, key: str, payload: int, aim: float | None = None
-    ) -> Iterator[None]:
+    def cpu_per_gb(self, row: str, payload: int) -> Iterator[None]:
         """Notes the CPU seconds of all nodes for `payload` bytes that the block moves."""
         before = self.system.cpu_seconds()
         yield
         used = self.system.cpu_seconds() - before
-        measure = Measure(f"{key}/cpu", f"CPU of the nodes, {title}", "s/GB", True, aim)
-        self.note(measure, used / (payload / GB))
+        self.note(f"{row}: CPU of the nodes", used / (payload / GB), "s/GB")
 
 
 def cores_from_now(cpu_seconds: Callable[[], float]) -> Callable[[], float]:

@@ -8,31 +8,11 @@ import confluent_kafka
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from tests.benchmark.compare.samples import Measure
 from tests.benchmark.compare.session import QUIET, Session, acknowledged_everywhere
 from tests.benchmark.compare.system import NODES, PARTITIONS, System
 from tests.support.waiting import attempts
 
-START = Measure(
-    "start/first-acknowledged",
-    "start of three nodes → first acknowledged records (RF 3, acks=all)",
-    "s",
-    lower_is_better=True,
-    aim=0.1,
-    limit=0.6,
-)
-START_CPU = Measure("start/cpu", "CPU of the nodes during this start", "s", lower_is_better=True)
-IDLE = Measure(
-    "start/idle-memory",
-    "idle memory of a node",
-    "MiB",
-    lower_is_better=True,
-    aim=0.2,
-    limit=40e6 / 2**20,
-)
-IDLE_CPU = Measure("start/idle-cpu", "CPU of three idle nodes", "s/s", lower_is_better=True)
 _SETTLE_SECONDS = 8.0  # until the work of the start is over
-_IDLE_SECONDS = 4.0
 _SECONDS_MAX = 240.0
 
 
@@ -68,14 +48,8 @@ def run(session: Session) -> None:
         began = time.monotonic()
         system.spawn_all()
         wait_first_acknowledged(system, "first")
-        session.note(START, time.monotonic() - began)
-        session.note(START_CPU, system.cpu_seconds())
+        session.note("start to the first acknowledged record", time.monotonic() - began, "s")
         time.sleep(_SETTLE_SECONDS)
-        cpu, began = system.cpu_seconds(), time.monotonic()
-        time.sleep(_IDLE_SECONDS)
-        used = system.cpu_seconds() - cpu
-        session.note(IDLE_CPU, used / (time.monotonic() - began))
-        for megabytes in system.resident_mib():
-            session.note(IDLE, megabytes)
+        session.note("memory of an idle node", max(system.resident_mib()), "MiB")
     finally:
         system.close()

@@ -19,7 +19,7 @@ from tests.support.waiting import attempts
 
 NODES = (1, 2, 3)
 PARTITIONS = 3
-"""Of a topic, unless a measure is about their number: each node leads one."""
+"""Of a topic: each node leads one."""
 NODE_SETTINGS = {"log.retention.check.interval.ms": 5_000, "log.segment.delete.delay.ms": 1_000}
 """Of both systems. With the defaults of minutes, the loads would fill a disk."""
 _TICKS = os.sysconf("SC_CLK_TCK")
@@ -30,18 +30,10 @@ class System(ABC):
 
     name: str
 
-    authority: Path
-    """The certificate that signed those of the nodes."""
-
     @property
     @abstractmethod
     def bootstrap(self) -> str:
         """host:port of all nodes."""
-
-    @property
-    @abstractmethod
-    def tls_bootstrap(self) -> str:
-        """The same for connections with TLS."""
 
     def address(self, node_id: int) -> str:
         """host:port where clients reach one node."""
@@ -60,16 +52,8 @@ class System(ABC):
         """SIGKILL: the process is gone when this returns."""
 
     @abstractmethod
-    def kill_all(self) -> None:
-        """SIGKILL all at once."""
-
-    @abstractmethod
     def close(self) -> None:
         """End everything, data included."""
-
-    @abstractmethod
-    def log_directories(self) -> list[Path]:
-        """Where the segments of topics are, of every node."""
 
     def spawn_all(self) -> None:
         for node_id in NODES:

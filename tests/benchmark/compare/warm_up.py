@@ -19,14 +19,14 @@ from tests.benchmark.compare.session import Session, cores_from_now
 from tests.benchmark.compare.system import PARTITIONS, System
 from tests.support.waiting import WaitTimeoutError
 
-_SHARE_OF_BUDGET = 0.7  # the rest is for repeating measures
+SHARE_OF_BUDGET = 0.7  # the rest is for repeating measures
 _SIZE, _COUNT = 1_000, 20_000
 _COMPILER_NICENESS = -5
 
 
 def run(session: Session) -> None:
     system, began = session.system, time.monotonic()
-    seconds_max = _SHARE_OF_BUDGET * session.warm_up.seconds_left
+    seconds_max = SHARE_OF_BUDGET * session.warm_up.seconds_left
     if seconds_max <= 0:
         return
     with compilers_first(system):

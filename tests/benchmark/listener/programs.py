@@ -48,9 +48,9 @@ def loop(job: Job, *, polls: bool = False) -> None:
             commit_at = time.monotonic() + COMMIT_SECONDS
 
 
-def listener(job: Job, *, is_async: bool = True, workers: int = 1) -> None:
+def listener(job: Job) -> None:
     app = App(job.group, bootstrap=job.bootstrap)
-    app.listener(INPUT, to=job.to, workers=workers)(handler(job, is_async=is_async))
+    app.listener(INPUT, to=job.to)(handler(job, is_async=True))
     asyncio.run(_serve(app))
 
 
@@ -96,25 +96,22 @@ class Program:
     is_at_least_once: bool = True
 
 
-LOOP = "loop with consume"
-POLL_LOOP = "loop with poll"
 PROGRAMS = (
-    Program(POLL_LOOP, "pydantic", partial(loop, polls=True)),
-    Program("listener, async def", "pydantic", listener),
-    Program(LOOP, "pydantic", loop),
-    Program("listener, def, 8 workers", "pydantic", partial(listener, is_async=False, workers=8)),
-    *(
-        Program(
-            f"FastStream, {client}, {'at least once' if is_safe else 'may lose records'}",
-            "pydantic",
-            partial(faststream, flavour=flavour, is_safe=is_safe),
-            is_safe,
-        )
-        for flavour, client in (("confluent", "confluent-kafka"), ("kafka", "aiokafka"))
-        for is_safe in (True, False)
+    Program("loop with `poll`", "pydantic", partial(loop, polls=True)),
+    Program("loop with `consume`", "pydantic", loop),
+    Program("listener", "pydantic", listener),
+    Program("loop with `consume`", "msgspec", loop),
+    Program("listener", "msgspec", listener),
+    Program(
+        "FastStream, at least once",
+        "pydantic",
+        partial(faststream, flavour="confluent", is_safe=True),
     ),
-    Program(POLL_LOOP, "msgspec", partial(loop, polls=True)),
-    Program("listener, async def", "msgspec", listener),
-    Program(LOOP, "msgspec", loop),
+    Program(
+        "FastStream, may lose records",
+        "pydantic",
+        partial(faststream, flavour="kafka", is_safe=False),
+        is_at_least_once=False,
+    ),
 )
 """A listener runs directly before or after the loop with `consume`."""

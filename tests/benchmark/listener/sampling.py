@@ -4,7 +4,6 @@ import gc
 import multiprocessing
 import threading
 import time
-from dataclasses import dataclass
 from multiprocessing.connection import Connection
 
 from confluent_kafka import Producer
@@ -26,13 +25,6 @@ _processes = multiprocessing.get_context("forkserver")
 _processes.set_forkserver_preload([__name__])  # not FastStream: its heap slows collections
 
 
-@dataclass(frozen=True, slots=True)
-class Sample:
-    records_per_second: float
-    cpu_microseconds: float
-    """Per record, of all threads of the program. The broker does not count."""
-
-
 def fill(admin: Admin, bootstrap: str) -> None:
     """Write the input that all runs read."""
     admin.create_topic(INPUT, partitions=PARTITIONS, replication_factor=1)
@@ -45,8 +37,8 @@ def fill(admin: Admin, bootstrap: str) -> None:
     assert _stored(admin, INPUT) >= RECORDS, "the broker did not accept the input"
 
 
-def measure(admin: Admin, program: Program, job: Job) -> Sample:
-    """A program that is at least once must also commit what it counted, and store the results."""
+def measure(admin: Admin, program: Program, job: Job) -> float:
+    """Records a second. A program that is at least once must commit them, and store its results."""
     if job.to is not None:
         admin.create_topic(job.to, partitions=PARTITIONS, replication_factor=1)
     results, child_end = _processes.Pipe(duplex=False)
@@ -55,7 +47,7 @@ def measure(admin: Admin, program: Program, job: Job) -> Sample:
     child_end.close()
     try:
         assert results.poll(_WAIT_SECONDS_MAX), f"{program.name} handles no records"
-        sample, handled = results.recv()
+        rate, handled = results.recv()
         if program.is_at_least_once:
             wait_until(
                 lambda: sum(admin.committed_offsets(job.group).values()) >= handled,
@@ -70,7 +62,7 @@ def measure(admin: Admin, program: Program, job: Job) -> Sample:
         results.close()
     if job.to is not None:
         admin.delete_topic(job.to)
-    return sample
+    return rate
 
 
 def _run(program: Program, job: Job, results: Connection) -> None:
@@ -87,17 +79,15 @@ def _watch(job: Job, results: Connection) -> None:
         pause_seconds=0.02,
     )
     time.sleep(WARM_UP_SECONDS)
-    first, began_at, cpu_before = job.handled, time.monotonic(), time.process_time()
+    first, began_at = job.handled, time.monotonic()
 
     def is_over() -> bool:
         is_due = time.monotonic() - began_at >= WINDOW_SECONDS
         return job.handled > (first if is_due else RECORDS - _PREFETCHED_MAX)
 
     wait_until(is_over, "further records", seconds_max=_WAIT_SECONDS_MAX, pause_seconds=0.02)
-    last, ended_at, cpu_after = job.handled, time.monotonic(), time.process_time()
-    records = last - first
-    sample = Sample(records / (ended_at - began_at), 1e6 * (cpu_after - cpu_before) / records)
-    results.send((sample, last))
+    last = job.handled
+    results.send(((last - first) / (time.monotonic() - began_at), last))
 
 
 def _stored(admin: Admin, topic: str) -> int:

@@ -2,8 +2,6 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from decimal import ROUND_HALF_UP, Decimal
 from typing import Any
 
 import msgspec
@@ -12,7 +10,6 @@ import pydantic
 INPUT = "orders"
 PARTITIONS = 6
 KEYS = 1_000
-_CENT = Decimal("0.01")
 
 
 class OrderModel(pydantic.BaseModel):
@@ -75,7 +72,6 @@ class Job:
     group: str
     library: str
     to: str | None
-    is_taxed: bool = False
     handled: int = 0
 
 
@@ -84,16 +80,6 @@ def order_record(number: int) -> tuple[bytes, bytes]:
     customer = f"customer-{number % KEYS:04d}"
     order = OrderStruct(number, customer, "espresso cups, set of 6", 1 + number % 5, 2_490)
     return msgspec.json.encode(order), customer.encode()
-
-
-def _gross_cents(order: Any) -> int:
-    """A small rule of a business: a discount by customer and day, and a tax, each rounded."""
-    number = int(order.customer.rpartition("-")[2])
-    is_sale = number % 10 == 0 or datetime.now(UTC).date().isoweekday() == 7
-    net = Decimal(order.quantity * order.cents) / 100
-    discount = (net * Decimal("0.10" if is_sale else "0.02")).quantize(_CENT, ROUND_HALF_UP)
-    tax = ((net - discount) * Decimal("0.19")).quantize(_CENT, ROUND_HALF_UP)
-    return int((net - discount + tax) * 100)
 
 
 def handler(job: Job, *, is_async: bool) -> Callable[[Any], Any]:
@@ -111,15 +97,6 @@ def handler(job: Job, *, is_async: bool) -> Callable[[Any], Any]:
         cents = order.quantity * order.cents
         return invoice(order=order.id, cents=cents) if sends else None
 
-    def tax(order):
-        job.handled += 1
-        return invoice(order=order.id, cents=_gross_cents(order))
-
-    async def tax_async(order):
-        job.handled += 1
-        return invoice(order=order.id, cents=_gross_cents(order))
-
-    plain, awaitable = (tax, tax_async) if job.is_taxed else (bill, bill_async)
-    function = awaitable if is_async else plain
+    function = bill_async if is_async else bill
     function.__annotations__ = {"order": models.order, "return": invoice if sends else None}
     return function

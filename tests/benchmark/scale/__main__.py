@@ -1,67 +1,97 @@
 """`make bench WHAT=scale`: throughput by the number of brokers, each limited to a share of a core.
 
-It writes the data files and the plot of docs/reference/measurements.md, which describes the method.
+docs/reference/measurements.md describes the method.
 """
 
 from __future__ import annotations
 
-import argparse
 import contextlib
-import os
+import itertools
 import signal
-from pathlib import Path
+from collections.abc import Iterator, Mapping
 from statistics import median
+from typing import NamedTuple
 
-from tests.benchmark import recorded
-from tests.benchmark.scale import large_metadata, plot, tables
+from ottla.core.errors import ProtocolError
+from tests.benchmark.recorded import Figures, Parser
+from tests.benchmark.scale import load
 from tests.benchmark.scale.cgroups import CpuController
 from tests.benchmark.scale.cluster import GrowingCluster
-from tests.benchmark.scale.runs import BROKERS, Runs
 
-DOCS = Path(__file__).parents[3] / "docs/reference"
-_CORES_OF_LOAD = 0.5  # the controllers included
+BROKERS = (3, 6, 9)
+QUOTA_CORES = 0.12
+"""Of each broker. Nine, the reference and the load then fit on two cores."""
+PARTITIONS_PER_BROKER = 8
+"""Enough that each of nine brokers follows every other."""
+_BATCH_RECORDS, _TRIES, _TRY_SECONDS, _ATTEMPTS = 16, 2, 4.0, 3
+_TOPICS = itertools.count(1)
+
+
+class Point(NamedTuple):
+    mb_per_second: float
+    reference_mb_per_second: float
+    """Of a cluster of one broker with the same quota, in the same seconds."""
+    cores: float
+
+
+def note_round(figures: Figures, points: Mapping[int, Point]) -> None:
+    """`points` are by the number of brokers."""
+    per_broker = {n: p.mb_per_second / p.reference_mb_per_second / n for n, p in points.items()}
+    for brokers, point in points.items():
+        row, share = f"{brokers} brokers", per_broker[brokers] / per_broker[min(points)]
+        figures.note(row, point.mb_per_second, "MB/s", "throughput")
+        figures.note(row, 100 * share, "%", "share of linear growth")
+        figures.note(row, 100 * point.cores / (brokers * QUOTA_CORES), "%", "quota used")
+
+
+def measure(cluster: GrowingCluster, reference: GrowingCluster) -> Point:
+    """The load begins again if a broker refuses a request, as after a change of leader."""
+    with _topic(cluster, replicas=3) as topic, _topic(reference, replicas=1) as other:
+        for _ in range(_ATTEMPTS):
+            reference.settle()
+            cluster.settle()
+            loads = [
+                load.Load(cluster, topic, _BATCH_RECORDS),
+                load.Load(reference, other, _BATCH_RECORDS),
+            ]
+            try:
+                tries = load.measure(loads, _TRY_SECONDS, _TRIES)
+            except* ProtocolError as errors:
+                print(repr(errors.exceptions[0]), *cluster.controller_log()[-5:], sep="\n")
+            else:
+                points = [(own.mb_per_second, one.mb_per_second, own.cores) for own, one in tries]
+                return Point(*map(median, zip(*points, strict=True)))
+    raise RuntimeError(f"the brokers refused the load {_ATTEMPTS} times")
+
+
+@contextlib.contextmanager
+def _topic(cluster: GrowingCluster, replicas: int) -> Iterator[str]:
+    name = f"scale-{next(_TOPICS)}"
+    with cluster.admin() as admin:
+        admin.create_topic(name, PARTITIONS_PER_BROKER * len(cluster.brokers), replicas)
+        yield name
+        admin.delete_topic(name)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--cores", type=float, default=0.12, help="the quota of each broker")
-    parser.add_argument("--records", type=int, default=16, help="of 1 KB in a batch")
-    parser.add_argument("--seconds", type=float, default=4.0, help="of each try")
-    parser.add_argument("--rounds", type=int, default=1)
-    parser.add_argument("--out", type=Path, help="another folder for data files and plot")
+    parser = Parser("scale", __doc__)
     options = parser.parse_args()
-    most = (len(os.sched_getaffinity(0)) - _CORES_OF_LOAD) / (BROKERS[-1] + 1)
-    if not 0.01 <= options.cores <= most:
-        parser.error(f"on this machine --cores must be between 0.01 and {most:.2f}")
     try:
         cpu = CpuController.find()
     except OSError as error:
         parser.error(str(error))
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cgroups are removed
-    load = os.getloadavg()[0]
-
-    costs = large_metadata.measure()
-    with contextlib.closing(GrowingCluster(cpu, options.cores, 1)) as reference:
+    figures = Figures()
+    with contextlib.closing(GrowingCluster(cpu, QUOTA_CORES, 1)) as reference:
         reference.grow(1)
-        runs = Runs(cpu, reference, options.cores, options.seconds, options.records)
         for _ in range(options.rounds):
-            runs.new_topics()
-            runs.filled()
-
-    throughput = (
-        f"{tables.throughput(runs.points)}\n"
-        f"One `ottla broker fill` takes {median(runs.fill_seconds):.1f} s "
-        f"({max(runs.fill_seconds):.1f} s). Loads repeated after an error: {runs.repeats}.\n"
-    )
-    conditions = (
-        f"load {load:.1f} before the run; {options.cores:g} cores for each broker, cgroup "
-        f"v{cpu.version}; batches of {options.records} KB; tries of {options.seconds:g} s; "
-        "brackets have the worst try"
-    )
-    limits = tables.limits(costs, runs.idle)
-    print(throughput, limits, conditions, sep="\n")
-    tables.record(throughput, limits, conditions, options.out or recorded.FOLDER)
-    plot.write(runs.points, (options.out or DOCS) / "scaling.svg")
+            points = {}
+            with contextlib.closing(GrowingCluster(cpu, QUOTA_CORES, BROKERS[-1])) as cluster:
+                for brokers in BROKERS:
+                    cluster.grow(brokers)
+                    points[brokers] = measure(cluster, reference)
+            note_round(figures, points)
+    parser.report(options, "scale", figures)
 
 
 if __name__ == "__main__":

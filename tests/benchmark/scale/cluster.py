@@ -23,7 +23,7 @@ from tests.benchmark.scale.cgroups import CpuController
 from tests.support.waiting import attempts
 
 _SECONDS_MAX = 90.0
-_QUIET_CORES, _QUIET_SECONDS = 0.04, 0.5
+_QUIET_CORES, _QUIET_SECONDS = 0.06, 0.5
 
 
 class _Plan(ClusterPlan):
@@ -103,9 +103,6 @@ class GrowingCluster:
 
     def controller_log(self) -> list[str]:
         return self._cluster.log_file(self.controller_id).read_text("utf-8").splitlines()
-
-    def fill(self, broker_id: int) -> None:
-        self._ottla("broker", "fill", str(broker_id))
 
     def _ottla(self, *words: str) -> None:
         subprocess.run(

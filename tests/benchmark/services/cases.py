@@ -9,16 +9,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from tests.benchmark.compare.samples import COMPILER_CORES_MAX
-from tests.benchmark.compare.warm_up import compilers_first
+from tests.benchmark.compare.session import WarmUp
+from tests.benchmark.compare.warm_up import SHARE_OF_BUDGET, compilers_first
 from tests.benchmark.services.load import Load
 
-DEFAULT = "0,100,500,100-wide,secure-2000,secure-20000,overload"
+DEFAULT = "100,500,2000,20000,100-wide,secure-2000"
 PARTITIONS, WIDE_PARTITIONS = 12, 120
 OVERLOAD_TIMES = 6
 """An overload lasts so many times as long as another case."""
 GROWTH_MAX = 0.1
 _UNREACHABLE_RATE = 10_000_000
-_WARM_UP_RATE, _WARM_UP_STEP_SECONDS = 2_000, 3
+_WARM_UP_STEP_SECONDS = 4
+_REPEATS_MAX = 2
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -41,22 +43,34 @@ class Case:
         return cls(rate is None, bool(secure), partitions, int(rate or 0), name)
 
 
-def warm_up(load: Load, seconds_max: float) -> None:
-    """Run the load until the JIT compilers of Kafka are quiet."""
+def warm_up(load: Load, rates: Sequence[int], budget: WarmUp) -> None:
+    """Run the load at each rate in turn, until the JIT compilers of Kafka are quiet."""
     if load.target.kafka is None:
         return
-    deadline = time.monotonic() + seconds_max
+    began = time.monotonic()
     with compilers_first(load.target.kafka):
-        while time.monotonic() < deadline:
-            cores = load.run(_WARM_UP_RATE, _WARM_UP_STEP_SECONDS)["compiler_cores"]
+        while time.monotonic() - began < SHARE_OF_BUDGET * budget.seconds_left:
+            steps = [load.run(rate, _WARM_UP_STEP_SECONDS) for rate in rates]
+            cores = statistics.mean(step["compiler_cores"] for step in steps)
             print(f"  warm-up: the compilers use {cores:.2f} cores", flush=True)
             if cores <= COMPILER_CORES_MAX / 2:
-                return
+                break
+    budget.seconds_left -= time.monotonic() - began
 
 
-def measure(load: Load, case: Case, seconds: int) -> dict[str, float]:
-    if not case.is_overload:
-        return load.run(case.rate, seconds)
+def measure(load: Load, case: Case, seconds: int, budget: WarmUp) -> dict[str, float]:
+    """A run with busy JIT compilers counts as warm-up, and is repeated."""
+    if case.is_overload:
+        return _overload(load, seconds)
+    figures = load.run(case.rate, seconds)
+    for _ in range(_REPEATS_MAX):
+        if figures["compiler_cores"] > COMPILER_CORES_MAX and budget.seconds_left >= seconds:
+            budget.seconds_left -= seconds
+            figures = load.run(case.rate, seconds)
+    return figures
+
+
+def _overload(load: Load, seconds: int) -> dict[str, float]:
     fences = load.target.fences()
     limit = load.run(_UNREACHABLE_RATE, seconds)
     offered = round(2 * limit["served"])

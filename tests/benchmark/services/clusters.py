@@ -15,7 +15,6 @@ from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
 from ottla.tools.local.secure_files import librdkafka_settings
 from tests.benchmark import release
-from tests.benchmark.compare.conditions import kafka_version
 from tests.benchmark.compare.kafka_system import PASSWORD, KafkaSystem
 from tests.benchmark.compare.samples import KAFKA, OTTLA
 from tests.benchmark.compare.system import NODES
@@ -23,14 +22,13 @@ from tests.support.waiting import attempts
 from tests.upgrade.releases import RELEASES, released
 
 RELEASE = "release"
-SYSTEMS = (OTTLA, RELEASE, KAFKA)
 _SECONDS_MAX = 180
 _OTTLA = """
-import json, sys, ottla
+import json, sys
 from ottla.testing import Cluster
 with Cluster(3, secure={secure}, settings={settings}, start_seconds_max=180) as cluster:
     pids = [cluster.pid(node_id) for node_id in cluster.node_ids]
-    found = [ottla.__version__, cluster.client_config, pids, str(cluster.directory)]
+    found = [cluster.client_config, pids, str(cluster.directory)]
     print(json.dumps(found), flush=True)
     sys.stdin.read()
 """
@@ -39,7 +37,6 @@ _SETTINGS = {"group.initial.rebalance.delay.ms": 0}
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    version: str
     config: dict[str, str]
     """For librdkafka."""
     pids: list[int]
@@ -91,7 +88,7 @@ def running(system: str, folder: Path, *, secure: bool) -> Iterator[Target]:
         config = {"bootstrap.servers": kafka.bootstrap}
         if secure:
             config = librdkafka_settings(kafka.tls_bootstrap, PASSWORD, str(kafka.authority))
-        yield Target(kafka_version(), config, kafka.pids(), own, kafka)
+        yield Target(config, kafka.pids(), own, kafka)
 
 
 def _wait_listening(kafka: KafkaSystem) -> None:

@@ -7,7 +7,6 @@ run in network namespaces.
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import logging
 import random
@@ -18,7 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from ottla.client.admin import Admin
-from tests.benchmark.measure import Measure, print_table
+from tests.benchmark.recorded import Figures, Parser
 from tests.benchmark.silence.probes import CLIENTS, PARTITIONS, TOPIC, Probe
 from tests.chaos import namespaces
 from tests.chaos.availability import longest_gap
@@ -82,8 +81,8 @@ def is_whole(address: str) -> bool:
 
 def try_fault(
     fault: str, cluster: HostedCluster, network: Network, probes: list[Probe]
-) -> Iterator[tuple[str, float]]:
-    """The gaps of one try, each with the name of its measure."""
+) -> Iterator[tuple[str, str, float]]:
+    """The gaps of one try, each with its client and the role of the silent node."""
 
     # A node that has just returned still reports the leaders from before its fault.
     for node in cluster.node_ids:
@@ -101,22 +100,23 @@ def try_fault(
         window = (began_at, time.monotonic())
     for probe in probes:
         gaps = [longest_gap(times, window) for times in probe.times]
-        yield f"{probe.client}, {fault}, as leader", gaps.pop(led_by.index(victim))
-        yield f"{probe.client}, {fault}, as follower", max(gaps)
+        yield probe.client, "leads", gaps.pop(led_by.index(victim))
+        yield probe.client, "follows", max(gaps)
     cluster.wait_serving(victim)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--tries", type=int, default=5)
-    parser.add_argument("--only", default=",".join(FAULTS), help="faults, with commas between")
+    parser = Parser("silence", __doc__)
+    parser.add_argument(
+        "--only", default="isolated broker,isolated controller", help=f"of {','.join(FAULTS)}"
+    )
     parser.add_argument("--clients", default=",".join(CLIENTS))
     options = parser.parse_args()
     faults, clients = options.only.split(","), options.clients.split(",")
     if unknown := (set(faults) - set(FAULTS)) | (set(clients) - set(CLIENTS)):
         parser.error(f"there is no {', '.join(sorted(unknown))}")
     logging.disable()  # the clients report every time-out
-    measures: dict[str, Measure] = {}
+    figures = Figures()
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ottla-silence-")))
         network = stack.enter_context(Network(3, folder))
@@ -124,12 +124,11 @@ def main() -> None:
         cluster = stack.enter_context(HostedCluster(network, folder, {}))
         create_topic(cluster.bootstrap, TOPIC, PARTITIONS)
         probes = [stack.enter_context(Probe(client, cluster.bootstrap)) for client in clients]
-        for fault in faults * options.tries:
-            for name, seconds in try_fault(fault, cluster, network, probes):
-                print(f"  {name}: {seconds:.2f} s", flush=True)
-                measures.setdefault(name, Measure(name, "s", True)).values.append(seconds)
+        for fault in faults * options.rounds:
+            for client, role, seconds in try_fault(fault, cluster, network, probes):
+                figures.note(f"{fault} that {role}", seconds, "s", client)
         print(told_by_logs([cluster.log(node) for node in cluster.node_ids]))
-    print_table([measures[name] for name in sorted(measures)])
+    parser.report(options, "silence", figures)
 
 
 if __name__ == "__main__":

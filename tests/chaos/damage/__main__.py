@@ -1,6 +1,6 @@
 """The damage campaign (`make damage`): damaged files, power cuts and clock jumps on real nodes.
 
-docs/deploy/safety.md describes the faults and has the results. The repetitions of one fault share a
+../README.md describes the faults. The repetitions of one fault share a
 cluster. A repetition that fails leaves the cluster's folder behind, and the next gets a new one.
 """
 
@@ -18,6 +18,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.benchmark.recorded import record_campaign
 from tests.chaos.damage import results
 from tests.chaos.damage.machines import Machines
 from tests.chaos.damage.plan import Fault, Plan
@@ -33,6 +34,7 @@ def main() -> int:
     parser.add_argument(
         "--results", type=Path, help="append results to this file, and skip those that it has"
     )
+    parser.add_argument("--render", action="store_true", help="record the result for the manual")
     options = parser.parse_args()
     if Fault.POWER in options.faults and os.geteuid():
         parser.error("power cuts need root; choose other faults with --faults")
@@ -49,7 +51,18 @@ def main() -> int:
             if options.results:
                 results.append(options.results, result)
     print(results.table(done))
-    return int(any(result.problems for result in done))
+    passed = not any(result.problems for result in done)
+    if options.render:
+        record_campaign(
+            "damage",
+            f"make damage ROUNDS={options.times}",
+            rounds=min(sum(one.fault == fault for one in done) for fault in Fault),
+            faults=f"{len(done)}; {sum(r.needed_operator for r in done)} needed an operator",
+            acknowledged=sum(sum(result.acknowledged.values()) for result in done),
+            lost=sum(sum(result.lost.values()) for result in done),
+            passed=passed,
+        )
+    return 0 if passed else 1
 
 
 def _repeat(fault: Fault, numbers: list[int]) -> Iterator[results.Result]:

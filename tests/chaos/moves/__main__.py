@@ -1,14 +1,11 @@
-"""`make campaign WHAT=reassign`: run the campaign, and print or record its results."""
+"""`make campaign WHAT=reassign`: run the campaign, and print its results."""
 
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 import time
-from pathlib import Path
 
-from tests.benchmark import recorded
 from tests.chaos.moves.campaign import run, table
 
 
@@ -18,9 +15,7 @@ def main() -> int:
     parser.add_argument("--records", type=int, default=2_000, help="in each partition, before")
     parser.add_argument("--per-second", type=int, default=500, help="records, in all partitions")
     parser.add_argument("--rate", type=int, default=5_000_000, help="the throttle, bytes a second")
-    parser.add_argument("--write", type=Path, help="a data file of tests/benchmark/results/")
     given = parser.parse_args()
-    load = os.getloadavg()[0]
     result = run(
         partitions=given.partitions,
         records=given.records,
@@ -28,15 +23,7 @@ def main() -> int:
         rate=given.rate,
         say=lambda text: print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True),
     )
-    shown = table(result)
-    print(shown)
-    if given.write is not None:
-        conditions = (
-            f"load {load:.1f} before the run; {given.records:,} records in each partition; "
-            f"{given.per_second:,} records/s"
-        )
-        command = "make campaign WHAT=reassign"
-        recorded.save(given.write, [recorded.Run.today(command, shown, conditions)])
+    print(table(result))
     return 1 if result.faults() else 0
 
 

@@ -10,6 +10,7 @@ import traceback
 from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 from unittest.mock import patch
 
 from ottla.client.model import OffsetSpec
@@ -38,8 +39,14 @@ EXPECTED_PROBLEMS = {"disk_damages_data", "bytes_set_aside", "disk_slow"}
 LOG_LINES_SHOWN = 8
 
 
-def run(folder: Path, seed: int, seconds: float, say: Callable[[str], None]) -> Counter[str]:
-    """Return how often each event happened, or raise the first failure."""
+class Totals(NamedTuple):
+    events: Counter[str]
+    flipped_bits: int
+    acknowledged: int
+
+
+def run(folder: Path, seed: int, seconds: float, say: Callable[[str], None]) -> Totals:
+    """Return the totals of a year that passed, or raise the first failure."""
     archive, standby_archive = folder / "archive", folder / "standby-archive"
     archive.mkdir()
     standby_archive.mkdir()
@@ -73,7 +80,8 @@ def run(folder: Path, seed: int, seconds: float, say: Callable[[str], None]) -> 
                 raise
             finally:
                 campaign.report()
-    return Counter(name for _, name in campaign.rounds)
+    acknowledged = sum(len(topic.acks) for topic in year.model.topics.values())
+    return Totals(Counter(name for _, name in campaign.rounds), len(year.rot.flips), acknowledged)
 
 
 class _Campaign:

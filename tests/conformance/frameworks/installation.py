@@ -49,13 +49,13 @@ def from_pypi(name: str, package: str) -> Installation:
     )
 
 
-def connect(tuning: tuple[str, ...] = _TUNING) -> Installation:
+def connect() -> Installation:
     _require("java", "mvn")
     copy = "mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=jars"
     jars = _build("connect", "rm -rf jars", copy) / "jars"
     quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
     return Installation(
-        _jar_version(jars, "connect-runtime"), ("java", *tuning, quiet, "-cp", f"{jars}/*")
+        _jar_version(jars, "connect-runtime"), ("java", *_TUNING, quiet, "-cp", f"{jars}/*")
     )
 
 

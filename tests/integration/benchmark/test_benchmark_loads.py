@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import socket
 import socketserver
 import struct
-import sys
 import threading
-from pathlib import Path
 
 import pytest
 
@@ -19,16 +16,12 @@ from ottla.protocol.messages.create_topics_response import (
     CreateTopicsResponse,
 )
 from ottla.protocol.messages.metadata_response import MetadataResponse, MetadataResponseBroker
-from ottla.record.batch import crc_matches, read_header
 from ottla.testing import Cluster
-from tests.benchmark.compare import librdkafka, limit
+from tests.benchmark.compare import librdkafka
 from tests.benchmark.compare.neighbours import Neighbourhood
 from tests.benchmark.compare.raw_load import RawLoad, Target
 from tests.benchmark.compare.starts import create_first_topic
 from tests.support.cluster.topics import create_topic
-
-only_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has setpriv")
-needs_compiler = pytest.mark.needs("cc", "setpriv")
 
 
 @pytest.fixture(scope="module")
@@ -36,34 +29,6 @@ def cluster():
     with Cluster(brokers=3) as running:
         create_topic(running.bootstrap, "orders")
         yield running
-
-
-@only_linux
-@needs_compiler
-@pytest.mark.parametrize("load", [RawLoad(30), RawLoad(6, 1_000, 1_000)])
-def test_the_limit_writes_every_batch_three_times(tmp_path: Path, load: RawLoad) -> None:
-    with limit.running(tmp_path) as target:
-        assert load.run(target, 60.0, 0.0, requests_max=12).requests_per_second > 0
-        leaders = [*tmp_path.glob("*/*/leader")]
-        assert len(leaders) == 3
-        for leader in leaders:
-            log = leader.read_bytes()
-            assert [one.read_bytes() == log for one in leader.parent.iterdir()] == [True] * 3
-            header = read_header(log, 0)
-            assert crc_matches(log, 0, header)
-            assert len(log) % header.size == 0
-
-
-@only_linux
-@needs_compiler
-def test_the_limit_does_not_acknowledge_a_damaged_batch(tmp_path: Path) -> None:
-    with limit.running(tmp_path) as target:
-        request = bytearray(RawLoad(1).requests(target)[0])
-        request[-10] ^= 1
-        host, _, port = target.leaders[0].rpartition(":")
-        with socket.create_connection((host, int(port)), 30) as connection:
-            connection.sendall(request)
-            assert connection.recv(1) == b""
 
 
 def test_a_refused_request_is_no_throughput(cluster: Cluster) -> None:

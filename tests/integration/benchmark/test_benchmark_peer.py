@@ -10,16 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from ottla.record.build import build_batch
 from ottla.tools.local.plan import ClusterPlan, plan_on_ports, to_toml
 from ottla.tools.local.ports import free_ports, port_is_free
 from ottla.tools.local.processes import server_command
-from tests.benchmark.compare.crowd import PIECES, Crowd
 from tests.benchmark.compare.peer_system import Peer, PeerSystem
 from tests.benchmark.compare.starts import wait_first_acknowledged
-from tests.benchmark.requests import produce_request
 from tests.support.cluster.shell import wait_gone
-from tests.support.waiting import wait_until
 
 
 def test_a_peer_is_started_measured_and_ended(tmp_path: Path) -> None:
@@ -30,19 +26,13 @@ def test_a_peer_is_started_measured_and_ended(tmp_path: Path) -> None:
         (folder / "node.toml").write_text(to_toml(plan.node_settings(node, folder)))
     command = [*server_command(), "--config", f"{tmp_path}/{{node}}/node.toml", "--initialize"]
     peer = Peer(shlex.join(command), ",".join(reversed(plan.bootstrap.split(","))))
-    assert peer.unsupported == {"tls"}
+    assert peer.can_kill_nodes
     with closing(PeerSystem(tmp_path / "peer", peer)) as system:
         system.spawn_all()
         wait_first_acknowledged(system, "t")
         assert system.address(1) == plan.address(1)
         assert system.cpu_seconds() > 0
         assert [mebibytes > 10 for mebibytes in system.resident_mib()] == [True] * 3
-
-        request = bytes(produce_request("t", 0, -1, bytes(build_batch([(None, b"v", (), 1)]))))
-        with closing(Crowd([(system.address(system.leaders("t")[0]), request)])) as crowd:
-            crowd.open(60)
-            with crowd.slow(pause_seconds=0.01):
-                wait_until(lambda: crowd.pieces_sent > 2 * PIECES * 60, "two slow requests each")
     assert all(port_is_free(node.client_port) for node in plan.nodes)
 
 
@@ -55,7 +45,7 @@ def test_a_peer_in_the_background_reports_its_process_and_has_a_stop(tmp_path: P
         pids='until [ -s "$PEER_DATA/pid" ]; do sleep 0.1; done; cat "$PEER_DATA/pid"',
         stop='kill $(cat "$PEER_DATA/pid")',
     )
-    assert "fail-over" in peer.unsupported
+    assert not peer.can_kill_nodes
     with closing(PeerSystem(tmp_path, peer)) as system:
         system.spawn_all()
         (pid,) = system.pids()

@@ -46,10 +46,10 @@ _SETTING = re.compile(
 _BATCH = re.compile(r"^baseOffset: (\d+) lastOffset: (\d+) count: (\d+) .* isvalid: (\w+)$", re.M)
 
 
-def java(*arguments: str, tuning: Sequence[str] = SMALL_JVM) -> list[str]:
+def java(*arguments: str) -> list[str]:
     """The command of a JVM that has Kafka's jars."""
     jars = os.path.join(os.environ[JARS_VARIABLE], "*")
-    return ["java", *tuning, "-cp", jars, *arguments]
+    return ["java", *SMALL_JVM, "-cp", jars, *arguments]
 
 
 class _Tools:
@@ -177,9 +177,7 @@ class ApacheKafka:
         listener: str = "PLAINTEXT",
         settings: Mapping[str, str] | None = None,
         users: Sequence[tuple[str, str]] = (),
-        tuning: Sequence[str] = SMALL_JVM,
     ) -> None:
-        self._tuning = tuning
         self.data = folder / "data"
         self._listener = listener
         self._settings = settings or {}
@@ -191,11 +189,6 @@ class ApacheKafka:
     @property
     def bootstrap(self) -> str:
         return f"127.0.0.1:{self._ports[0]}"
-
-    @property
-    def pid(self) -> int:
-        assert self._process is not None
-        return self._process.pid
 
     def __enter__(self) -> ApacheKafka:
         client, controller = self._ports
@@ -229,7 +222,7 @@ class ApacheKafka:
         _tools.run(*format_command, "-c", str(file))
         with open(self._folder / "output.log", "wb") as output:
             self._process = subprocess.Popen(
-                java("kafka.Kafka", str(file), tuning=self._tuning),
+                java("kafka.Kafka", str(file)),
                 stdout=output,
                 stderr=output,
                 cwd=self._folder,

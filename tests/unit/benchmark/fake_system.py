@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from ottla.core.errors import OttlaError
 from tests.benchmark.compare.system import System
 
@@ -20,12 +18,8 @@ class FakeSystem(System):
     def bootstrap(self) -> str:
         return ""
 
-    @property
-    def tls_bootstrap(self) -> str:
-        return ""
-
     def spawn(self, node_id: int) -> None:
-        self._done.append(f"{self.name} {node_id} spawned")
+        pass
 
     def pid(self, node_id: int) -> int:
         raise NotImplementedError
@@ -33,14 +27,8 @@ class FakeSystem(System):
     def kill(self, node_id: int) -> None:
         raise NotImplementedError
 
-    def kill_all(self) -> None:
-        raise NotImplementedError
-
     def close(self) -> None:
         self._done.append(f"{self.name} closed")
-
-    def log_directories(self) -> list[Path]:
-        return []
 
     def wait_in_sync(self, topic: str, seconds_max: float = 0.0) -> None:
         if "a node ended" in self._done:

@@ -5,10 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.benchmark.compare.perf_tools import (
-    RoundTrip,
     consumed_mb_per_second,
     produced_mb_per_second,
-    round_trip,
 )
 
 PRODUCED = """\
@@ -37,10 +35,3 @@ def test_consume_leaves_out_the_forming_of_the_group() -> None:
     assert consumed_mb_per_second(CONSUMED, 1_000, 400_000) == 50.0
     with pytest.raises(RuntimeError, match="did not read 400001"):
         consumed_mb_per_second(CONSUMED, 1_000, 400_001)
-
-
-def test_round_trip() -> None:
-    said = "Avg latency: 2.1 ms\n\nPercentiles: 50th = 2, 99th = 7, 99.9th = 31\n"
-    assert round_trip(said) == RoundTrip(2.0, 7.0, 31.0)
-    with pytest.raises(RuntimeError, match="no percentiles"):
-        round_trip("")

@@ -1,14 +1,12 @@
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 import pytest
 
-from docs.generator.measurements import RESULTS, measurements
-from tests.benchmark.scale import large_metadata, tables
+from tests.benchmark.recorded import Figures
+from tests.benchmark.scale.__main__ import Point, note_round
 from tests.benchmark.scale.cgroups import CpuController
-from tests.benchmark.scale.figures import Idle, Point
 
 
 def process_in(folder: Path, cgroup: str, mount: str) -> Path:
@@ -51,27 +49,7 @@ def test_a_quota_exists_only_during_its_block(
     assert not list(tmp_path.iterdir())
 
 
-def test_a_slower_machine_lowers_the_share_but_not_the_paired_share() -> None:
-    text = tables.throughput([Point("RF 3", 9, 15, 5, 0.99), Point("RF 3", 3, 10, 10, 1)])
-    assert "| RF 3 | 9 | 15.0 (15.0) | 0.50 (0.50) | 1.00 (1.00) | 99% |\n" in text
-
-
-def test_limits_follow_from_the_cost_of_one_more_broker_and_stream() -> None:
-    idle = [Idle(1, 0, 0.01, 0.01), Idle(9, 0, 0.09, 0.09), Idle(9, 72, 0.81, 0.09)]
-    text = tables.limits(large_metadata.measure(brokers=5, partitions=200), idle)
-    assert "5 brokers and 200 partitions" in text
-    assert "0.0100 + 4 × 0.0100 = 0.05 cores" in text
-    assert "20 streams × 0.01000 / 5 = 0.04 cores" in text
-
-
-@pytest.mark.parametrize("name", ["throughput", "limits"])
-def test_a_run_replaces_its_table_in_the_manual(name: str, tmp_path: Path) -> None:
-    folder = shutil.copytree(RESULTS, tmp_path / "results")
-
-    def page(text: str) -> str:
-        texts = {"throughput": "other", "limits": "other", name: text}
-        tables.record(**texts, conditions="", folder=folder)
-        return measurements(folder)
-
-    first = page("RUN ONE")
-    assert page("RUN TWO") == first.replace("RUN ONE", "RUN TWO") != first
+def test_a_slower_machine_does_not_lower_the_share_of_linear_growth() -> None:
+    figures = Figures()
+    note_round(figures, {3: Point(12, 8, 1), 6: Point(12, 8, 1), 9: Point(18, 4, 1)})
+    assert [one.ottla for one in figures if "linear" in one.column] == [[100], [50], [100]]

@@ -1,43 +1,28 @@
 """The order, the verdicts and the report of `make bench WHAT=services`."""
 
-from argparse import Namespace
-
 import pytest
 
-from tests.benchmark.services.__main__ import turns
+from docs.generator.results import figure_table
+from tests.benchmark.compare.samples import figures_of
+from tests.benchmark.services.__main__ import samples_of, turns
 from tests.benchmark.services.cases import Case, growth, overload_failures
-from tests.benchmark.services.report import Report, Sample, merged
-from tests.support.paths import ROOT
 
 
-def sample(case, system="ottla", **figures):
-    usual = {"compiler_cores": 0, "unsent": 0, "seconds": 5}
-    return Sample(case, "franz-go", system, "1.2", usual | figures)
-
-
-def test_cases_share_a_cluster_and_rounds_alternate():
-    cases = sorted(map(Case.named, ["overload", "100-wide", "500"]))
-    found = turns(Namespace(rounds=2, only=cases, systems=["ottla", "kafka"]))
-    ottla, kafka, overload = "ottla 500 100-wide", "kafka 500 100-wide", "ottla overload"
+def test_cases_share_a_cluster_and_kafka_warms_up_once():
+    cases = sorted(map(Case.named, ["overload", "100-wide", "500", "secure-9"]))
+    found = turns(cases, "kafka", rounds=2)
     names = [" ".join([system, *(one.name for one in shared)]) for system, shared in found]
-    assert names == [ottla, kafka, overload, kafka, ottla, overload]
+    plain, *others = "ottla 500 100-wide", "ottla secure-9", "ottla overload"
+    assert names == [plain, "kafka 500 500", *others, plain, *others]
 
 
-def test_ratios_use_the_latest_run_of_each_case():
-    older = [sample("100", cores=9), sample("100", "release", cores=0.8)]
-    newer = [sample("100", cores=0.2), sample("100-wide", cores=0.3)]
-    text = Report(merged(older, newer)).markdown()
-    assert "cores, Ottla to release 1.2 | 0.25 | – |" in text
-    assert "cores of Ottla with ten times the partitions | 1.50 | – |" in text
-
-
-def test_the_headline_is_replaced_and_marks_doubtful_figures():
-    kafka = sample("500", "kafka", p50_ms=1200, compiler_cores=0.5, unsent=1)
-    report = Report([sample("500", p50_ms=7.123, p99_ms=20, cores=0.5), kafka])
-    readme = report.in_readme((ROOT / "README.md").read_text("utf-8"), 2)
-    assert "| 500 records/s, 240 partitions | 7.12 | 20 | 0.5 | 1,200†‡ |" in readme
-    assert "† Kafka's JIT" in readme
-    assert report.in_readme(readme, 2) == readme
+def test_doubtful_figures_are_marked():
+    case = Case.named("500")
+    ottla = samples_of("ottla", case, {"p50_ms": 7.123, "compiler_cores": 0, "unsent": 1})
+    kafka = samples_of("kafka", case, {"p50_ms": 1200, "compiler_cores": 0.5, "unsent": 0})
+    text = figure_table(figures_of([*ottla, *kafka]))
+    assert "| 500 records/s, 240 partitions | 7.12 ms‡ | † |" in text
+    assert "† Kafka's JIT" in text
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,131 @@
+"""The result files that benchmarks and fault campaigns write, and their tables."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from statistics import median
+
+from docs.generator.tables import table
+
+FOLDER = Path(__file__).parents[2] / "tests" / "benchmark" / "results"
+ROUNDS_MIN = 3
+_TRIAL_OPTIONS = ("SHORT=", "SECONDS=", "PARTITIONS=")
+"""With one of these, a run differs from the method that the manual describes."""
+_MARKS = {
+    "†": "† Kafka's JIT compilers were still busy. Its figure is shown only if it beats Ottla's.",
+    "‡": "‡ The producers could not keep this rate in every round.",
+}
+
+
+@dataclass(slots=True)
+class Figure:
+    """One cell of a table, and Kafka's cell beside it. The lists have one value for each round."""
+
+    row: str
+    column: str
+    unit: str
+    ottla: list[float] = field(default_factory=list)
+    kafka: list[float] = field(default_factory=list)
+    cold_rounds: int = 0
+    """The rounds in which Kafka's JIT compilers were busy."""
+    lagging: list[str] = field(default_factory=list)
+    """The systems with which the load fell behind its rate."""
+
+    @property
+    def higher_is_better(self) -> bool:
+        return self.unit.endswith("/s")
+
+    @property
+    def is_cold(self) -> bool:
+        """If most rounds are warm, the median is no worse than the worst warm round."""
+        return 0 < len(self.kafka) <= 2 * self.cold_rounds
+
+    @property
+    def shows_kafka(self) -> bool:
+        """False if Kafka lacks a round, or if Ottla would win against a cold Kafka."""
+        if not self.kafka or len(self.kafka) < len(self.ottla):
+            return False
+        if not self.is_cold:
+            return True
+        return (
+            bool(self.ottla) and (median(self.kafka) > median(self.ottla)) == self.higher_is_better
+        )
+
+    def cells(self, *, ranges: bool) -> tuple[str, str]:
+        """Ottla's and Kafka's. A range that includes a cold round is left out."""
+        ottla = self._cell(self.ottla, "‡" * ("ottla" in self.lagging), ranges)
+        if not self.shows_kafka:
+            return ottla, "†" if self.is_cold else "–"
+        marks = "†" * self.is_cold + "‡" * ("kafka" in self.lagging)
+        return ottla, self._cell(self.kafka, marks, ranges and not self.cold_rounds)
+
+    def _cell(self, values: Sequence[float], marks: str, has_range: bool) -> str:
+        if not values:
+            return "–"
+        text = f"{rounded(median(values))} {self.unit}".strip() + marks
+        low, high = rounded(min(values)), rounded(max(values))
+        return f"{text} ({low}–{high})" if has_range and low != high else text
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """One file. A benchmark has figures. A campaign has one `row` of text, by column."""
+
+    command: str
+    release: str
+    date: str
+    hardware: str
+    software: list[str]
+    rounds: int
+    figures: list[Figure]
+    row: dict[str, str]
+
+
+def load(folder: Path = FOLDER) -> dict[str, Result]:
+    """By the name of the file, without its suffix."""
+    results = {}
+    for file in sorted(folder.glob("*.json")):
+        fields = json.loads(file.read_text("utf-8"))
+        fields["figures"] = [Figure(**one) for one in fields["figures"]]
+        results[file.stem] = Result(**fields)
+    return results
+
+
+def objections(results: Mapping[str, Result], release: str) -> Iterator[str]:
+    """Why results may not appear in the manual of `release`, and what to run."""
+    for name, result in results.items():
+        words = result.command.split()
+        if result.release != release:
+            reason = f"is of release {result.release}, not {release}"
+        elif result.rounds < ROUNDS_MIN:
+            reason = f"has {result.rounds} of at least {ROUNDS_MIN} rounds"
+        elif any(word.startswith(_TRIAL_OPTIONS) for word in words):
+            reason = "is of a trial run"
+        else:
+            continue
+        command = " ".join(one for one in words if not one.startswith(("ROUNDS=", *_TRIAL_OPTIONS)))
+        yield f"{name}.json {reason}: run `{command} RENDER=1`, and then `make generate`"
+
+
+def rounded(value: float) -> str:
+    """At most three significant digits, without an exponent."""
+    return f"{float(f'{value:.3g}'):,.6f}".rstrip("0").rstrip(".")
+
+
+def figure_table(figures: Sequence[Figure], *, ranges: bool = True, other: str = "Kafka") -> str:
+    """Rows and columns have the order in which they first appear. Empty without figures."""
+    if not figures:
+        return ""
+    rows: dict[str, dict[str, str]] = {}
+    for figure in figures:
+        row = rows.setdefault(figure.row, {})
+        row[figure.column], theirs = figure.cells(ranges=ranges)
+        if figure.kafka:
+            row[other if figure.column == "Ottla" else f"{other}'s {figure.column}"] = theirs
+    columns = [*dict.fromkeys(column for row in rows.values() for column in row)]
+    lines = ([title, *(row.get(one, "–") for one in columns)] for title, row in rows.items())
+    text = table(["", *columns], lines)
+    return text + "".join(f"\n{meaning}\n" for mark, meaning in _MARKS.items() if mark in text)

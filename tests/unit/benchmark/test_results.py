@@ -1,0 +1,90 @@
+"""From a benchmark's samples to the manual."""
+
+from xml.etree import ElementTree
+
+import pytest
+
+import ottla
+from docs.generator.measurements import PAGE, measured_files
+from docs.generator.results import Figure, load, objections, rounded
+from tests.benchmark import recorded
+from tests.support.paths import ROOT
+
+README = (ROOT / "README.md").read_text("utf-8")
+PLOT = "docs/reference/plots/comparison.svg"
+ROW = "produce, librdkafka"
+
+
+@pytest.fixture
+def record(tmp_path, monkeypatch):
+    monkeypatch.setattr(recorded, "FOLDER", tmp_path)
+
+    def run(arguments, *rounds, **more):
+        parser = recorded.Parser("compare", None)
+        parser.add_argument("--short", action="store_true")
+        figure = Figure(ROW, "Ottla", "MB/s", *rounds, **more)
+        parser.report(parser.parse_args(arguments.split()), "produce", [figure])
+        return load(tmp_path)
+
+    return run
+
+
+def test_a_result_reaches_the_page_the_plot_and_the_readme(record):
+    assert not record("", [1])
+    results = record("--render --rounds 4", [10, 20, 20, 90], [7] * 4)
+    files = measured_files(results, README)
+    assert f"| {ROW} | 20 MB/s (10–90) | 7 MB/s |" in files[PAGE]
+    assert "| `make bench WHAT=compare ROUNDS=4` | 4 |" in files[PAGE]
+    assert f"| {ROW} | 20 MB/s | 7 MB/s |\n\nOttla {ottla.__version__} on" in files["README.md"]
+    assert {"20 MB/s", "7 MB/s"} <= {*ElementTree.fromstring(files[PLOT]).itertext()}
+    assert measured_files(results, files["README.md"]) == files
+
+
+def test_absent_results_are_left_out(record, tmp_path):
+    recorded.record_campaign(
+        "chaos", "make chaos", rounds=9, faults="12", acknowledged=1_234, lost=1, passed=False
+    )
+    files = measured_files(load(tmp_path), README)
+    assert files.keys() == {PAGE, "README.md"}
+    assert "| `chaos` | 12 | 1,234 | 1 | **failed** |" in files[PAGE]
+    assert not any(text in files[PAGE] for text in ("{{", ".svg", "| `year` |"))
+
+
+@pytest.mark.parametrize(
+    ("unit", "kafka", "cold_rounds", "cell"),
+    [
+        ("ms", [7, 8, 90], 0, "8 ms (7–90)"),
+        ("ms", [7, 8, 90], 1, "8 ms"),
+        ("ms", [7, 8, 90], 2, "†"),
+        ("ms", [1, 2, 3], 3, "2 ms†"),
+        ("MB/s", [1, 2, 3], 3, "†"),
+        ("MB/s", [7, 8, 9], 3, "8 MB/s†"),
+        ("ms", [7, 8], 0, "–"),
+    ],
+)
+def test_a_cold_kafka_is_shown_only_where_it_wins(unit, kafka, cold_rounds, cell):
+    assert Figure(ROW, "Ottla", unit, [5] * 3, kafka, cold_rounds).cells(ranges=True)[1] == cell
+
+
+def test_a_plot_has_no_bar_of_a_cold_kafka_that_loses(record):
+    results = record("--render", [9] * 3, [7] * 3, cold_rounds=3)
+    assert measured_files(results, README)[PLOT].count("<rect x=") == 1
+
+
+@pytest.mark.parametrize(
+    ("arguments", "rounds", "release", "reason"),
+    [
+        ("", 3, "99.0", "not 99.0"),
+        ("--rounds 2", 2, ottla.__version__, "2 of at least 3 rounds"),
+        ("", 2, ottla.__version__, "2 of at least 3 rounds"),
+        ("--short", 3, ottla.__version__, "trial run"),
+    ],
+)
+def test_an_unfit_result_is_refused_with_its_command(record, arguments, rounds, release, reason):
+    assert not [*objections(record("--render", [1] * 3), ottla.__version__)]
+    (objection,) = objections(record(f"--render {arguments}", [1] * rounds), release)
+    assert f"{reason}: run `make bench WHAT=compare RENDER=1`" in objection
+
+
+def test_figures_have_three_significant_digits():
+    assert [*map(rounded, (0, 0.01234, 99.96, 20_512))] == ["0", "0.0123", "100", "20,500"]
