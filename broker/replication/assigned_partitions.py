@@ -48,20 +48,23 @@ coordinator reads the whole log and the active segment is never compacted."""
 REPLICAS_PER_FREEZE: Final = 100
 """`gc.freeze` runs after this many new replicas, to keep garbage collections short."""
 UPDATES_PER_REMOVAL: Final = 10
-"""A replica's removal counts as this many updates towards `updates_per_turn_max`."""
+"""Removing a replica is slow, so it counts as this many updates in `updates_per_turn_max`."""
 NOTES_PER_STEP: Final = 2_000
 NOTES_PER_CONFIGURING: Final = 5
-"""Applying settings to a partition takes about as long as queueing this many partitions."""
+"""The cost of applying topic settings to a partition, if queueing a partition costs 1. `on_delta`
+yields to the event loop whenever the cost reaches NOTES_PER_STEP."""
 
 
 class AssignedPartitions:
     """Creates, updates and removes this broker's replicas as the cluster metadata changes.
 
-    A replica always applies a new leader and ISR before new topic settings. Otherwise a replaced
-    leader could see a lowered min.insync.replicas first, and commit records alone.
+    A replica always applies a new leader and ISR before new topic settings. Otherwise a leader that
+    has been replaced could see a lowered min.insync.replicas first, and commit records alone.
 
-    A large metadata delta is spread over several turns of the event loop, so some replicas see it
-    late. A new replica applies the current metadata once its log is open (logs/replica_logs.py).
+    A large metadata delta is spread over several turns of the event loop, so some replicas apply it
+    later than others.
+
+    A new replica applies the current metadata once its log is open (logs/replica_logs.py).
 
     The event `replicas_changed` is set after each attempt to open a log.
     """
@@ -116,7 +119,7 @@ class AssignedPartitions:
     # ---- metadata
 
     def on_delta(self, delta: MetadataDelta) -> Steps[None]:
-        """Apply a metadata delta. If it changes many partitions, `run` updates the rest later."""
+        """Apply a metadata delta. A large delta leaves some partitions for `run` to update."""
         state = self._metadata.state
         self._is_noting = True
         if delta.configs or delta.snapshot:
@@ -274,7 +277,7 @@ class AssignedPartitions:
             partition.set_min_insync_replicas(min_insync)
 
     def _route(self, partition: Partition) -> None:
-        """Start replicating from the leader if this replica is an active follower, else stop."""
+        """Replicate from the leader if this replica is a follower and not suspended, else stop."""
         if partition.machine.role is Role.FOLLOWER and not partition.machine.is_suspended:
             self._streams.follow(partition)
         else:
@@ -283,7 +286,10 @@ class AssignedPartitions:
     # ---- logs (ReplicaHost)
 
     def log_config(self, topic: TopicMetadata) -> LogConfig:
-        """The topic's settings override dynamic broker settings, which override static ones."""
+        """Return the topic's log settings.
+
+        Precedence: topic settings, then dynamic broker settings, then static broker settings.
+        """
         if (known := self._log_configs.get(topic.topic_id)) is not None:
             return known
         state = self._metadata.state
@@ -402,7 +408,7 @@ class AssignedPartitions:
             del self.by_name[partition.topic, partition.index]
 
     def _remove(self, key: PartitionKey) -> None:
-        """Remove a replica that has moved away, or whose topic is deleted or renamed."""
+        """Remove a replica that was reassigned away, or whose topic was deleted or renamed."""
         partition = self.partitions.pop(key)
         self._forget_name(partition)
         self._streams.unfollow(key)
@@ -418,7 +424,11 @@ class AssignedPartitions:
             self.drop_log(key)
 
     def drop_log(self, key: PartitionKey) -> None:
-        """Close a log. Delete it only if the partition moved or was deleted (SAFETY rule 24)."""
+        """Close a log that this broker does not serve any more.
+
+        Delete its files only if the partition was reassigned to other brokers, or the topic is
+        permanently deleted (SAFETY rule 24).
+        """
         state = self._metadata.state
         fate = fate_of(state, self._settings.node_id, *key)
         if fate is Fate.MOVED:

@@ -36,7 +36,10 @@ class _Wait(DirectFuture[None]):
 
 
 class CommitFutures:
-    """Completes a request's future or callback when PartitionMachine ends the request's wait."""
+    """The futures and callbacks of the requests that wait on one partition.
+
+    PartitionMachine decides when a request succeeds or fails; this class delivers the result.
+    """
 
     __slots__ = ("_futures", "_loop", "_machine")
 
@@ -81,7 +84,8 @@ class CommitFutures:
     def notify(self, waiter: Waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
         """Call `waiter` once the records below `next_offset` are committed.
 
-        With acks=1, they only have to be written to the leader's log.
+        With acks=1, they only have to be written to the leader's log. Return an id for `forget`, or
+        None if `waiter` was already called.
         """
         try:
             if acks == 1:

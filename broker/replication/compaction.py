@@ -1,23 +1,27 @@
 """Keeps compaction from removing a tombstone or transaction marker that a replica still needs.
 
-Both are called *deletions* here (storage/compaction/deletions.py).
+Tombstones and markers are both called *deletions* here (storage/compaction/deletions.py).
 
-**Waiting.** Each follower reports how far it has compacted; until then it counts as offset 0. The
-leader sends the minimum to all replicas, and none removes a deletion above that offset. A replica
-can also ask the others to compact up to an offset, whatever their dirty ratio.
+**Waiting.** Each follower reports to the leader up to which offset it has compacted. A follower
+that has not reported counts as offset 0. The leader sends the lowest offset to all replicas, and
+they keep every deletion above it. A replica can also ask the others to compact up to an offset,
+whatever their dirty ratio.
 
-**The time limit.** A deletion that expired `wait_ms_max` ago is removed without waiting, unless
-that would force a follower to restart its copy of the log.
+**The time limit.** Replicas stop waiting `wait_ms_max` after a deletion has expired, and remove it.
+They wait longer only if the removal would force a follower that is copying the log to start over.
 
-**Outdated logs.** Waiting only saves copying; the following check keeps replicas consistent. A
-subscribing follower learns below which offset the leader has removed deletions. If the follower's
-log ends below that offset, it is *outdated* and is copied again. An unfinished copy of the leader's
-current log is exempt. An outdated log cannot join the ISR, since it ends below the high watermark.
-It may have the only intact copy of a batch, so it is kept until the leader has checked its own log
-for damage.
+**Outdated logs.** Consistency does not depend on the waiting, because a follower that may have
+missed a deletion copies the whole log again:
 
-Below metadata.version 28 there are no reports, and deletions stay while any replica is outside the
-ISR.
+- When a follower subscribes, the leader reports below which offset it has removed deletions.
+- If the follower's log ends below that offset, the log is *outdated*. The exception is an
+  unfinished copy that began after the leader's last removal.
+- An outdated replica cannot join the ISR, since its log ends below the high watermark.
+- An outdated log may have the only intact copy of a batch. The follower therefore replaces it only
+  after the leader has checked its own log for damage.
+
+Below metadata.version 28 followers do not report, and deletions stay while any replica is outside
+the ISR.
 """
 
 from __future__ import annotations
@@ -39,7 +43,8 @@ if TYPE_CHECKING:
     from storage.log import Log
 
 INTERRUPTION_MS_MAX: Final = 600_000
-"""A follower that disconnects while copying a log still delays tombstone removal for this long."""
+"""If a follower disconnects while copying a log, the leader keeps tombstones for it up to this
+long, so that the follower can resume its copy."""
 
 
 class Report(NamedTuple):
@@ -55,9 +60,10 @@ class LeaderLog(NamedTuple):
     removed_offset: int = 0
     removed_version: int = 0
     is_follower_eligible: bool = False
-    """The controller may elect the follower, so the follower must not discard its log."""
+    """True if the follower could be elected leader. It must then not discard its log."""
     may_have_damage: bool = False
-    """The leader's log is damaged or unchecked, so the follower must keep its copy."""
+    """True if the leader's log is damaged, or not yet checked for damage. The follower must then
+    keep its own log, which a repair may need."""
 
     @property
     def removed(self) -> Removed:
@@ -65,7 +71,10 @@ class LeaderLog(NamedTuple):
 
 
 def is_outdated(log_end_offset: int, own: Removed, source: Removed) -> bool:
-    """Whether a non-empty log could miss a tombstone or marker that `source` has removed."""
+    """Whether a follower may have missed a tombstone or marker that the leader has removed.
+
+    `log_end_offset` and `own` describe the follower's non-empty log, `source` the leader's log.
+    """
     return log_end_offset < source.end_offset and own != source
 
 
@@ -104,7 +113,10 @@ class CompactionContext:
         return rules_of(self.metadata.state) >= 28
 
     def problems(self, replicas: Iterable[tuple[str, ReplicaCompaction]]) -> Iterator[Problem]:
-        """Report topics whose compaction has waited for a replica for half of `wait_ms_max`."""
+        """Warn of topics that keep expired tombstones or markers until a follower has compacted.
+
+        The warning begins when half of `wait_ms_max` has passed.
+        """
         topics, brokers = set[str](), set[int]()
         before_ms = self.clock.timestamp_ms() - self.wait_ms_max // 2
         for topic, replica in replicas:
@@ -170,11 +182,14 @@ class ReplicaCompaction:
         self._limits, self._send, self._reported = limits, send, None
 
     def awaited_replicas(self) -> tuple[int, ...]:
-        """The followers for which this leader keeps expired tombstones and markers."""
+        """The followers that must compact before this leader can remove expired tombstones."""
         return self._awaited if self._machine.is_leader else ()
 
     def describe(self, log: Log, follower_id: int, position: int) -> LeaderLog | None:
-        """Return the compaction state for a subscribing follower, or None if it needs none."""
+        """Return the leader's compaction state for a follower that subscribes at `position`.
+
+        Return None if the follower cannot have missed a removed tombstone or marker.
+        """
         removed, machine = log.deletions.removed, self._machine
         if removed.end_offset <= log.log_start_offset or not self._context.has_reports:
             return None
@@ -227,7 +242,10 @@ class ReplicaCompaction:
         return limits
 
     def _overdue_offset(self, log: Log) -> int:
-        """The offset below which tombstones can be removed without restarting a follower's copy."""
+        """The offset below which tombstones may be removed once `wait_ms_max` has passed.
+
+        Removing later ones would force a follower that is copying the log to start over.
+        """
         machine, timestamp_ms = self._machine, self._context.clock.timestamp_ms()
         for subscription in self._feed.subscriptions:
             self._copying[subscription.follower_id] = (subscription.position, timestamp_ms)

@@ -1,4 +1,4 @@
-"""The leader's source of data for the followers of one partition."""
+"""Supplies the batches that a partition's leader sends to its followers."""
 
 from __future__ import annotations
 
@@ -70,7 +70,8 @@ class ReplicaFeed:
         self._unwritten: list[tuple[int, int, Buffer]] = []
         self.subscriptions: list[Subscriber] = []
         self.awaited_end_offset = 0
-        """The offset after the last batch with acks=all."""
+        """The end offset of the newest acks=all batch. A producer waits for the records below it,
+        so sending them to followers is urgent."""
 
     def add(self, subscription: Subscriber) -> None:
         """Add a subscription, replacing the follower's previous one."""
@@ -90,7 +91,7 @@ class ReplicaFeed:
         return True
 
     def appended(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
-        """Keep a batch until it is written. Followers receive only what the leader has written."""
+        """Hold a new batch back from the followers until the leader has written it to its log."""
         if self.subscriptions:
             self._unwritten.append((base_offset, next_offset, batch))
 
@@ -146,7 +147,7 @@ class ReplicaFeed:
         return log.read(position, bytes_max, end_offset=end_offset, at_least_one=True)
 
     def sent(self) -> None:
-        """Evict the cached batches that every follower on an in-sync stream has been sent."""
+        """Evict the cached batches that were sent to all followers, ignoring those far behind."""
         if (first := self._first_position()) is None:
             self.tail.clear()
         else:

@@ -1,7 +1,7 @@
 """Syncs logs and saves log start offsets in batches, off the event loop.
 
-A partition requests a sync when `flush.messages` records are unsynced. Requests made during one
-sync share the next. Acknowledgements wait for the sync only in durable mode, `flush.messages=1`
+A partition requests a sync when `flush.messages` records are unsynced. All its requests that arrive
+during a sync are served by one further sync. Producers wait for the sync only if `flush.messages=1`
 (SAFETY rule 9).
 """
 
@@ -82,7 +82,7 @@ class GroupCommit:
 class LogStartCommit:
     """Saves the log start offsets of many partitions together, then calls `saved` for each.
 
-    On a full disk it keeps retrying, and DeleteRecords requests wait meanwhile.
+    If the disk is full, saving is retried, and DeleteRecords requests wait until it succeeds.
     """
 
     def __init__(self, logs: LogManager, saved: Callable[[Replica, int], None]) -> None:

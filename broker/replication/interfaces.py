@@ -36,7 +36,10 @@ class IsrProposal:
 
 @dataclass(frozen=True, slots=True)
 class LeadershipChange:
-    """This broker began or ceased to lead a partition. Delivered in order, on the event loop."""
+    """Notifies listeners that this broker began or ceased to lead a partition.
+
+    Listeners receive the changes in order, on the event loop.
+    """
 
     topic: str
     topic_id: Uuid

@@ -40,13 +40,15 @@ class _GivenUp(Exception):
 class LogMoves:
     """Moves replicas between this broker's log directories (AlterReplicaLogDirs, KIP-113).
 
-    Replicas move one at a time and keep serving while their log is copied. Once all but the newest
-    batches are synced, the copy replaces the log in one step of the event loop. storage/moving.py
-    lists the states that a crash can leave.
+    Replicas move one at a time and keep serving while their log is copied. When the copy is nearly
+    complete, it is synced. One step of the event loop then adds the newest batches and replaces the
+    log with the copy.
 
-    Copying starts over after a truncation, a full disk or a broker restart, or if retention deletes
-    records that are not copied yet. A broker restart forgets the moves that have not begun. A
-    damaged log moves only after it is repaired or the loss is accepted.
+    - Copying starts over if the log is truncated, the disk fills up, or retention deletes records
+      that are not copied yet.
+    - After a broker restart, the move in progress starts over, and queued moves are forgotten.
+      storage/moving.py lists the states that a crash can leave.
+    - A damaged log moves only after it is repaired, or the loss of its damaged records is accepted.
     """
 
     def __init__(

@@ -69,9 +69,11 @@ REFUSALS = frozenset({ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTE
 stays pending, until a retry or newer metadata settles it."""
 TICK_MS_MAX = 1_000
 TICK_PARTITIONS_MIN = 500
-"""Each periodic check covers at least this many partitions. The rest wait for later checks."""
+"""The periodic check for lagging followers and damaged logs visits the partitions in turns. Each
+turn covers at least this many."""
 ROUND_MS_MAX = 10_000
-"""Each partition is checked within this time, and within a third of replica.lag.time.max.ms."""
+"""The longest time between two checks of a partition for lagging followers. If a third of
+replica.lag.time.max.ms is shorter, that is the limit."""
 REOPEN_MS = 5_000
 """How often to retry opening a log after disk space or file descriptors ran out."""
 
@@ -162,7 +164,7 @@ class ReplicaManager:
         )
         self.leaving_logs = self._assigned.leaving_logs
         self.on_damage: Callable[[Replica], object] = lambda _: None
-        """Notifies broker/repair when the damage of a replica's log changes."""
+        """Notifies broker/repair when damage is found or repaired in a replica's log."""
         self._listeners: list[Callable[[LeadershipChange], None]] = []
         self._group_commit = GroupCommit(
             log_manager.directories, Replica.written, log_manager.housekeeping.counts, clock
@@ -238,7 +240,7 @@ class ReplicaManager:
         raise self._absent(known, index)
 
     def compaction_limits(self, log: Log) -> Limits:
-        """How far `log` may and should be compacted, given the other replicas' progress."""
+        """Which tombstones `log` may drop, and how far the other replicas want it compacted."""
         key = (log.topic_id, log.partition)
         partition = self._partitions.get(key)
         if partition is None or partition.log is not log:
@@ -282,9 +284,10 @@ class ReplicaManager:
         self._assigned.resume(replica)
 
     def maybe_replace_log(self, partition: Replica) -> None:
-        """Replace a damaged log with a fresh copy, if another in-sync replica can lead.
+        """Set a damaged log aside and replicate it again, if another in-sync replica can lead.
 
-        If the other replica fails before it is elected, the damaged log is kept.
+        If the other replica fails before it becomes leader, this broker keeps using the damaged
+        log.
         """
         state, key = self._metadata.state, (partition.topic_id, partition.index)
         info = state.partition(*key)

@@ -42,7 +42,7 @@ class Partition(Replica):
         """The log start offset that clients see. For a tiered topic it may be in the archive.
 
         Until the archive's first offset is known, the result may be too low. It is never too high,
-        which would make consumers skip records.
+        because consumers would then skip records.
         """
         log = self.usable_log
         if not log.config.is_tiered:
@@ -52,9 +52,9 @@ class Partition(Replica):
 
     @property
     def skipped_offsets(self) -> int:
-        """A bit mask of the markers and aborted records just below the high watermark.
+        """A bit mask of the offsets that consumer lag omits: markers and aborted records.
 
-        Consumer lag does not count these offsets.
+        It covers the last EXACT_OFFSETS offsets below the high watermark (ottla/core/lag.py).
         """
         return self.usable_log.skipped.before(self.high_watermark)
 
@@ -73,7 +73,10 @@ class Partition(Replica):
 
     @property
     def epoch_start_offset(self) -> int:
-        """The first offset of this leader's epoch. A high watermark below it may be stale."""
+        """The offset at which the current leader epoch begins.
+
+        Until the high watermark reaches this offset, it may be lower than the previous leader's.
+        """
         return self.machine.epoch_start_offset
 
     # ---- writing
@@ -91,7 +94,7 @@ class Partition(Replica):
         """Append one batch as leader. Use `notify` to wait until it is written or committed.
 
         The base offset and the leader epoch are written into `batch` itself. The caller may reuse
-        its buffer afterwards, unless that is a SingleUseBuffer.
+        the buffer afterwards, except for a SingleUseBuffer, which the log may keep without copying.
 
         Raises NOT_LEADER_OR_FOLLOWER (also for a stale `expected_leader_epoch`),
         NOT_ENOUGH_REPLICAS for acks=all, or the errors of `Log.append_as_leader`.
@@ -214,8 +217,8 @@ class Partition(Replica):
     def begin_admission(self, producer_id: int, producer_epoch: int) -> Admission | None:
         """Register that a producer's transaction is about to be verified with its coordinator.
 
-        Return None if the transaction is already open in this partition. Otherwise call
-        `end_admission` afterwards. Raises NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
+        Return None if the transaction is already open in this partition. Otherwise the caller must
+        call `end_admission` afterwards. Raises NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
         """
         self._check_leads()
         self.write_missed_markers()
@@ -249,11 +252,13 @@ class Partition(Replica):
     ) -> LogSlice | None:
         """Return whole batches from `offset` to the high watermark, or None if there are none.
 
-        `committed_only` stops at the last stable offset. `to_log_end` lets a loading coordinator
-        read everything. `may_follow` allows reading from a follower (KIP-392).
+        `committed_only` stops at the last stable offset. `to_log_end` reads beyond the high
+        watermark, for a coordinator that loads its state. `may_follow` allows reading from a
+        follower (KIP-392).
 
         Raises OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR. If the data must
-        first be downloaded or repaired, raises NotDownloaded and wakes waiting fetches later.
+        first be downloaded or repaired, raises NotDownloaded and wakes waiting fetches when they
+        can retry.
         """
         self._check_leads(may_follow)
         log = self.usable_log
@@ -324,7 +329,7 @@ class Partition(Replica):
     ) -> tuple[int, int] | None:
         """Return (largest epoch <= `leader_epoch`, its exclusive end offset), or None if unknown.
 
-        An epoch whose records are deleted ends at the log's start.
+        If all records of that epoch are deleted, its end offset is the log start offset.
         """
         self._check_leads(may_follow)
         log = self.readable_log

@@ -1,4 +1,4 @@
-"""Queries and serves the log offsets of partitions, for consumer lag."""
+"""Exchanges partition offsets between brokers, so that coordinators can compute consumer lag."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 PARTITIONS_MAX: Final = 20_000
-"""The most partitions queried at a time. Any further ones get no offsets."""
+"""The most partitions whose offsets are queried at a time. The others' lag stays unknown."""
 PARTITIONS_PER_CALL: Final = 1_000
 CALL_SECONDS_MAX: Final = 2.0
 _PARTITIONS_PER_PAUSE: Final = 500
@@ -43,7 +43,8 @@ class RemoteEnds:
 
     A group coordinator needs them for its lag metrics. After each metrics scrape, the cache queries
     the leaders of the partitions that the scrape looked up. Values are therefore one scrape old. If
-    a leader does not respond, the old values stay until the partition has no leader.
+    a leader does not respond, the cache keeps the old values. It drops them if the partition has no
+    leader.
     """
 
     def __init__(

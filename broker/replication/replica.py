@@ -70,7 +70,7 @@ class PartitionHost(Protocol):
         ...
 
     def damage_changed(self, partition: Replica) -> None:
-        """Notify broker/repair that the log's damaged ranges or `resent_batch` have changed."""
+        """Notify broker/repair that damage was found or repaired, or that `resent_batch` is set."""
         ...
 
     @property
@@ -140,17 +140,21 @@ class Replica:
         self.machine = machine
         self.metadata: PartitionMetadata | None = None
         self.refilled_epoch: int | None = None
-        """The last leader epoch in which this replica began to copy records from the archive."""
+        """The last leader epoch in which this leader lacked archived records, and began to copy
+        them back from the archive."""
         self.probation: Probation | None = None
-        """Set while this broker leads after a crash that may have cost it the newest records."""
+        """Set if this replica was elected after a crash. It keeps the replica from serving until
+        its log is checked for lost records (state/probation.py)."""
         self.missed_markers: tuple[MissedMarker, ...] = ()
-        """Markers still to append, for transactions that ended while the topic was deleted."""
+        """Markers that an undeleted topic still lacks, because their transactions ended while the
+        topic was deleted."""
         self.missed_end = 0
         """The log end offset after this broker last appended one of `missed_markers`."""
         self._appended_markers: tuple[MissedMarker, ...] = ()
         self.is_unmatched = False
-        """True after an election that may have lost records. This replica must then not truncate:
-        even records above its high watermark may be committed (SAFETY rule 22)."""
+        """True if this replica has not been in sync since an election that may have lost records.
+        It must then not truncate its log to match the leader's, because even records above its high
+        watermark may be committed (SAFETY rule 22)."""
         self.resent_batch: bytes | None = None
         """A producer's retry of a batch that is damaged on disk, kept for the repair."""
         self.throttled = NOT_THROTTLED
@@ -162,7 +166,7 @@ class Replica:
         self._admissions: set[Admission] = set()
         self._dropped_in_epoch: int | None = None
         self._ended_by = ErrorCode.KAFKA_STORAGE_ERROR
-        """The error code of requests while the partition is offline."""
+        """The error code with which requests fail while the partition is offline."""
         if log is None:
             machine.on_offline()
         else:
@@ -249,7 +253,10 @@ class Replica:
 
     @property
     def counted_end(self) -> int:
-        """The offset to acknowledge: the end of written data, or of synced data if `durable`."""
+        """The log end offset with which this replica counts towards the high watermark.
+
+        This is the end of the written records, or of the synced records if `flush.messages=1`.
+        """
         log = self.usable_log
         return log.recovery_point if self.durable else log.written_end_offset
 
@@ -315,7 +322,7 @@ class Replica:
         self._commits.forget(number)
 
     def _is_dropped(self, next_offset: int, leader_epoch: int) -> bool:
-        """Whether a full disk discarded the batch that ends at `next_offset`.
+        """Whether the batch that ends at `next_offset` was discarded because the disk was full.
 
         Its producer must get an error, because other records will reuse the offsets.
         """
@@ -324,7 +331,7 @@ class Replica:
         return self.log is not None and next_offset > self.log.log_end_offset
 
     def wait_deleted(self, before_offset: int) -> asyncio.Future[None]:
-        """Return a future that completes when the low watermark reaches `before_offset`.
+        """Return a future for DeleteRecords: done when the low watermark reaches `before_offset`.
 
         It fails if the leader epoch changes.
         """
@@ -464,7 +471,7 @@ class Replica:
         """Raise KAFKA_STORAGE_ERROR if a producer retries a batch whose stored copy is damaged.
 
         The retry must not be acknowledged as a duplicate, since the batch may be lost on all
-        replicas. Its bytes are kept to repair the log.
+        replicas. The retried batch is kept to repair the log.
         """
         log = self.usable_log
         if log.damage.at(base_offset) is not None:

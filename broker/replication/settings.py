@@ -40,7 +40,8 @@ class ReplicationSettings:
     heartbeat_ms: int = 100
     """How often a leader sends a changed high watermark or log start offset to an idle follower."""
     keepalive_ms: int = 500
-    """A leader sends a message at least this often. A follower reconnects after missing ten."""
+    """A leader sends each follower a message at least this often. A follower reconnects if it
+    receives nothing for ten such intervals."""
     message_bytes: int = MEBIBYTE
     """The target size of a message to a follower. A larger batch gets a message of its own."""
     batch_bytes_max: int = 100 * MEBIBYTE
@@ -49,8 +50,8 @@ class ReplicationSettings:
     partition_credit_bytes: int = 4 * MEBIBYTE
     catch_up_credit_bytes: int = 4 * MEBIBYTE
     catch_up_partition_credit_bytes: int = 2 * MEBIBYTE
-    """The most unacknowledged bytes per partition for a follower that is catching up. More would
-    delay the traffic of in-sync replicas."""
+    """The most bytes per partition that a leader sends, without an acknowledgement, to a follower
+    that is catching up. A higher limit would delay the traffic of in-sync replicas."""
     throttled_rate_out: int = run_time_setting(LEADER_THROTTLED_RATE)
     throttled_rate_in: int = run_time_setting(FOLLOWER_THROTTLED_RATE)
     log_dirs_rate: int = run_time_setting(ALTER_LOG_DIRS_RATE)
@@ -69,9 +70,10 @@ class ReplicationSettings:
 
     @property
     def silence_ms_max(self) -> int:
-        """A follower that does not respond for this time leaves the ISR (health/peer_watch.py).
+        """How long a follower may be unresponsive before it leaves the ISR (health/peer_watch.py).
 
-        This should expire well before replica.lag.time.max.ms. Otherwise an isolated leader would
-        drop its followers as lagging, instead of handing the leadership to one of them.
+        If too few followers respond within this time, the leader hands over the leadership. The
+        time should be well below replica.lag.time.max.ms. Otherwise an isolated leader would first
+        remove its followers from the ISR for lagging, and have none to hand over to.
         """
         return max(min(self.lease_ms, self.replica_lag_ms_max // 2), 3 * self.keepalive_ms)

@@ -15,7 +15,7 @@ from storage.slices import FRESH_MS
 PARTITION_BYTES_MAX = 4 * 1024 * 1024
 RECENT_BATCH_BYTES_MAX = 32 * 1024
 RECENT_READ_MAX = 64
-"""The most batches per read from memory. More are cheaper to read from the log."""
+"""A fetch of more batches than this bypasses the cache, because reading the log is then cheaper."""
 _OVERHEAD_BYTES = 350
 """The memory that Python's objects add to each cached batch."""
 
@@ -124,7 +124,7 @@ class Tail:
     def read(self, position: int, bytes_max: int) -> tuple[list[Buffer], int] | None:
         """Return (batches from `position` on, their end offset), or None on a cache miss.
 
-        The first batch may exceed `bytes_max`.
+        The first batch is returned even if it exceeds `bytes_max`.
         """
         bases = self._bases
         index = bisect_left(bases, position)

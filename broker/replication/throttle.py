@@ -23,8 +23,8 @@ _NOBODY: Final[frozenset[int]] = frozenset()
 class Throttle:
     """A token bucket that limits a broker's replication traffic in one direction.
 
-    The rate must be positive. The bucket holds BURST_MS worth of bytes. A message is never split:
-    it may overdraw the bucket, and the next message then waits longer.
+    The rate must be positive. The bucket holds the bytes that the rate allows in BURST_MS. A
+    message is never split: it may overdraw the bucket, and the next message then waits longer.
     """
 
     __slots__ = ("_bytes_per_second", "_paid_until_ms", "bytes_taken")
@@ -61,18 +61,18 @@ class ThrottledReplicas:
     """The ids of the brokers that are throttled for one partition. None means all brokers.
 
     They come from the topic's `{leader,follower}.replication.throttled.replicas`. A listed broker
-    is limited only if its throttle rate is set too.
+    is limited only if its `{leader,follower}.replication.throttled.rate` is set too.
     """
 
     leaders: frozenset[int] | None
     followers: frozenset[int] | None
 
     def sends(self, leader_id: int) -> bool:
-        """Whether this broker is throttled as a leader."""
+        """Whether `leader.replication.throttled.rate` applies to what `leader_id` sends."""
         return self.leaders is None or leader_id in self.leaders
 
     def takes(self, follower_id: int) -> bool:
-        """Whether this broker is throttled as a follower."""
+        """Whether `follower.replication.throttled.rate` applies to what `follower_id` receives."""
         return self.followers is None or follower_id in self.followers
 
 
@@ -91,11 +91,15 @@ def throttled_replicas(configs: Mapping[str, str], index: int) -> ThrottledRepli
 def throttled_in(
     configs: Mapping[str, str], partition: PartitionMetadata, min_insync_replicas: int
 ) -> ThrottledReplicas:
-    """Like `throttled_replicas`, but always throttles a reassignment that the controller began.
+    """Return which replicas of a partition are throttled.
 
-    In such a reassignment the new replicas are throttled. The leader is throttled only if the
-    partition has enough in-sync replicas and all replicas that stay are in sync. Otherwise its
-    throttle would also delay an existing follower's return to the ISR.
+    Normally the topic's settings decide. They are ignored during a reassignment that the controller
+    began on its own:
+
+    - The replicas that are being added are throttled.
+    - The leader is throttled only if the ISR meets min.insync.replicas and contains every existing
+      replica that the reassignment keeps. Otherwise the leader's throttle would also delay an
+      existing follower's return to the ISR.
     """
     if not partition.move_reason:
         return throttled_replicas(configs, partition.index)

@@ -1,7 +1,7 @@
 """Tiered and restored topics on a broker that lacks `ottla.archive.url`.
 
 The missing setting is an operator's mistake. The broker deletes no records of these topics and
-serves its local ones. Requests for archived records get a retriable error.
+serves the records on its own disks. Requests for archived records get a retriable error.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """Measures disk latency, so that replicas on slow disks can leave the ISR (disk_delay.py).
 
-A replica's *delay* is how long an append takes in its log directory. With `flush.messages=1`, the
-fsync time counts if it is longer. Followers report delays to leaders only from metadata.version 27
-on, because older brokers cannot read the reports.
+A replica's *delay* is how long an append takes in its log directory. With `flush.messages=1`, it is
+the append time or the fsync time, whichever is longer.
+
+Followers report delays to leaders only from metadata.version 27 on, because older brokers cannot
+read the reports.
 """
 
 from __future__ import annotations

@@ -31,7 +31,8 @@ logger = logging.getLogger(__name__)
 class MissingLogs:
     """Keeps a replica of an undeleted topic from leading if its folder is gone.
 
-    It adds the replica to `failed`, which is reported to the controller, and sets `changed`.
+    It adds the replica to `failed` and sets the event `changed`, so that the broker reports the
+    replica to the controller as damaged.
     """
 
     def __init__(

@@ -5,13 +5,14 @@ Leaders send keep-alive messages and followers respond. A broker from which noth
 
 - A silent follower leaves the ISRs of the partitions that this broker leads. If too few replicas
   would remain, this broker gives up the leadership instead (isr_change.py).
-- A silent leader is reported to the operator, and this broker keeps reconnecting. Meanwhile this
-  broker admits the silent one to no ISR in which it is the preferred leader. Otherwise it would
-  repeatedly be elected and have to give up the leadership.
+- A silent leader is reported to the operator, and this broker keeps reconnecting.
+- A silent leader may also follow partitions that this broker leads. If it is the preferred leader
+  of such a partition, it is not added to that ISR. Otherwise it would be elected, fail to reach its
+  followers and give up the leadership, again and again.
 
 Silence is measured per broker, not per partition, and excludes time in which this process is paused
-or overloaded. The time-out restarts when the peer registers again, and for followers also in each
-new leader epoch.
+or overloaded. The time-out restarts when the peer registers again, and a follower's time-out also
+restarts with each new leader epoch.
 
 Silence changes ISRs only from metadata.version 27 on, because older followers send nothing while
 idle.
@@ -63,7 +64,8 @@ class PeerWatch:
         self._silence_ms_max = settings.silence_ms_max
         self._is_opening = is_opening
         self._counted_ms = 0
-        """A clock that advances by TICK_MS per tick, however late the tick is."""
+        """The clock for time-outs. It advances by TICK_MS per tick, even if the tick is late, so
+        that a pause of this process does not make other brokers look unresponsive."""
         self._broker_epochs: dict[int, int] = {}
         """The epochs of the other brokers that are neither fenced nor shutting down."""
         self._follower_heard_ms: dict[int, int] = {}
@@ -71,10 +73,11 @@ class PeerWatch:
         self._silent_followers: frozenset[int] = frozenset()
         self._silent_leaders: frozenset[int] = frozenset()
         self._new_leaderships: OrderedDict[PartitionKey, int] = OrderedDict()
-        """When each new leader epoch began, while its followers may still be connecting."""
+        """When this broker became leader, for each partition whose followers still have time to
+        connect (see `on_leader`)."""
 
     def on_leader(self, partition: Replica) -> None:
-        """Start the grace period in which followers can connect to this new leader."""
+        """Give a new leader's followers time to connect before they can count as unresponsive."""
         key = (partition.topic_id, partition.index)
         self._new_leaderships[key] = self._counted_ms
         self._new_leaderships.move_to_end(key)

@@ -31,8 +31,8 @@ class ReplicaHealth:
     - If a log is unusable, its replica goes offline.
     - If a log directory fails, all its replicas go offline. If no directory is left, `all_failed`
       is called to stop the node.
-    - If a disk is full or hangs, its followers notify their leaders that they cannot append. Reads
-      continue.
+    - If a disk is full or hangs, the follower replicas on that disk notify their leaders that they
+      cannot append. Reads continue.
 
     The event `changed` is set when the result of `states` may have changed.
     """

@@ -19,12 +19,14 @@ logger = logging.getLogger(__name__)
 
 
 class UnprovenReplicas:
-    """Tracks the eligible leader replicas that have not been in sync since this broker crashed.
+    """Tracks this broker's replicas that can be elected but may have lost records in a crash.
 
-    If one is elected while other replicas are eligible too, it leads *on probation*: it waits to
-    compare its log with another's (state/probation.py). If its log is shorter, the broker reports
-    it as offline until the controller has removed it from the ISR and the ELR. It then follows the
-    new leader.
+    These are the eligible leader replicas (ELR) that have not been in sync since the crash. If such
+    a replica is elected while others are eligible too, it is *on probation*: before serving, it
+    waits to compare its log with another eligible replica's (state/probation.py).
+
+    If the elected replica has the shorter log, the broker reports it as offline until the
+    controller has removed it from the ISR and the ELR. The replica then follows the new leader.
 
     The event `changed` is set when the result of `states` has changed.
     """
@@ -43,7 +45,8 @@ class UnprovenReplicas:
         self._find = find
         self._changed = changed
         self._unproven: list[PartitionKey] | None = None
-        """None until this broker's current registration appears in the metadata."""
+        """The replicas that may have lost records in a crash. None until this broker's current
+        registration appears in the metadata."""
         self._resigning: set[PartitionKey] = set()
         metadata.subscribe(self._on_delta)
 
@@ -69,7 +72,11 @@ class UnprovenReplicas:
             self._changed.set()
 
     def _apply(self, key: PartitionKey) -> bool:
-        """Set or clear `Replica.probation`. Return whether the replica must still be tracked."""
+        """Start or end a replica's probation, according to the current metadata.
+
+        Return whether the replica is still unproven: it is in the ELR, or leads as the only ISR
+        member while other replicas are eligible.
+        """
         state = self._metadata.state
         info = state.partition(*key)
         if info is None:

@@ -7,7 +7,8 @@
 - If the metadata does not know the topic, the folder is reported to the operator. It gets the
   suffix `-stray` only when another topic needs its name.
 
-Below metadata.version 27 deleted topics are not recorded, so all unknown folders get the suffix.
+Below metadata.version 27 deleted topics are not recorded, so every folder of an unknown topic gets
+the suffix `-stray` at once.
 """
 
 from __future__ import annotations
@@ -29,14 +30,18 @@ if TYPE_CHECKING:
 
 SPACE_CHECK_MS: Final = 500
 CHECKS_PER_SEARCH: Final = 10
-"""While folders of deleted or unknown topics remain, rescan after this many free-space checks."""
+"""While folders of deleted or unknown topics remain, the log directories are scanned for unused
+folders every CHECKS_PER_SEARCH * SPACE_CHECK_MS milliseconds."""
 MARGIN_BYTES_MIN: Final = 4 << 20
 """Folders kept for undeletion are removed when free space falls below ottla.log.min.free.bytes plus
 a margin. The margin is half of that setting, but at least this many bytes."""
 
 
 class Fate(Enum):
-    """What the metadata says about a replica on this broker."""
+    """A partition's status in the metadata, which decides whether this broker keeps its folder.
+
+    UNDELETABLE means that the topic is deleted, but can still be undeleted.
+    """
 
     ASSIGNED = auto()
     MOVED = auto()
@@ -65,7 +70,8 @@ class FolderCleanup:
         self._unused = unused
         self._kept: list[UnusedFolder] = []
         self._full: set[LogDirectory] = set()
-        """The directories that refused appends before the last scan."""
+        """Log directories that were full at the last check. If one is still full at the next check,
+        a deleted topic's folders are removed from it."""
 
     async def run(self) -> None:
         """Run until cancelled. Call this only once the broker's metadata is up to date."""

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class LeavingLogs:
-    """Keeps a removed replica's log open while the leader may need it to repair its own log.
+    """Keeps the log of a removed replica open, in case the leader's log needs a repair from it.
 
     broker/repair/handover.py decides for how long. `clean_up` is called when a log is closed but
     not deleted.
@@ -34,7 +34,8 @@ class LeavingLogs:
     def keep(self, log: Log, *, is_copied: bool) -> bool:
         """Keep the log open if a repair could use it, and return whether it is kept.
 
-        `is_copied` means that a new replica has copied the leader's whole log.
+        `is_copied` means that a new replica has copied the leader's whole log, so the leader need
+        not check that log for damage again.
         """
         if self.on_kept is None or not log.usable or log.log_start_offset == log.log_end_offset:
             return False

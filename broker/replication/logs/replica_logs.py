@@ -29,7 +29,8 @@ PartitionKey: TypeAlias = tuple[Uuid, int]
 BATCH_LOGS_MAX = 64
 """The most logs that the worker thread opens before handing them to the event loop."""
 BATCH_SCANNED_BYTES_MAX = 1 << 20
-"""If a log's recovery scans more bytes than this, the logs opened so far start serving at once."""
+"""If recovering a log scans more bytes than this, the worker thread hands over the logs opened so
+far. They can then serve without waiting for further slow recoveries."""
 
 
 class ReplicaHost(Protocol):
@@ -40,7 +41,7 @@ class ReplicaHost(Protocol):
         ...
 
     def must_be_seeded(self, topic: TopicMetadata) -> bool:
-        """Whether the topic is being restored, so that none of its logs may begin empty."""
+        """Whether the topic is being restored from the archive, so no empty log may be created."""
         ...
 
     def report_failed(self) -> None:
@@ -68,12 +69,13 @@ class ReplicaLogs:
 
     - Full: disk space or file descriptors ran out, or the disk hangs. Opening is retried.
     - Offline: the log directory failed. This lasts until a restart.
-    - Damaged: the log lacks synced data or its first segments, or it has committed records that the
-      leader lacks (it has *diverged*).
+    - Damaged: the log has lost synced records or its first segments, or it has committed records
+      that the leader lacks (it has *diverged*).
 
-    A damaged log is copied again only once the controller knows of the damage and another broker
-    leads. Otherwise the empty replacement could be elected. The old folder is renamed, never
-    deleted. If no other replica has all data, nothing changes until an operator accepts the loss.
+    A damaged log is replaced with a copy of the leader's only once the controller knows of the
+    damage and another broker leads. Otherwise the empty replacement could be elected. The old
+    folder is renamed, never deleted. If no other replica has all data, the partition has no leader
+    until an operator accepts the loss with an unclean election.
 
     While a topic is restored from the archive, a replica is *unseeded* until
     broker/archive/seeding.py has built its folder. Other logs open meanwhile.
@@ -90,9 +92,10 @@ class ReplicaLogs:
         """The error message for each log that failed to open because file descriptors ran out."""
         self.unseeded: dict[PartitionKey, None] = {}
         self.on_unseeded: Callable[[PartitionKey], object] | None = None
-        """Called when a replica starts or stops waiting to be restored. None without an archive."""
+        """Called when a replica starts or stops waiting to be restored from the archive. None if
+        this broker has no archive."""
         self._without_seed: set[PartitionKey] = set()
-        """Replicas of restored topics that begin empty."""
+        """Replicas that may start with an empty log although their topic is being restored."""
         self._node_id = node_id
         self._logs = logs
         self._host = host
@@ -104,8 +107,9 @@ class ReplicaLogs:
         self._anew: set[PartitionKey] = set()
         self._hopeless: set[PartitionKey] = set()
         self._diverged: dict[PartitionKey, str | None] = {}
-        """Readable logs to replace once another broker leads. The value is the suffix for the old
-        folder, or None if the replica keeps its log and only leaves the ISR."""
+        """Replicas that are reported as damaged although their log is readable. Once another broker
+        leads, the folder is renamed with the suffix stored here, and the log is replicated again.
+        If the suffix is None, the replica only leaves the ISR and keeps its log."""
         self._given_up: set[PartitionKey] = set()
         """Damaged replicas that lead because an operator has accepted the loss."""
 
@@ -127,7 +131,10 @@ class ReplicaLogs:
         self._queued.set()
 
     def note_stalled(self, key: PartitionKey) -> None:
-        """Report a stalled restore to the controller as FULL, so that it elects another replica."""
+        """Have the controller elect another replica, because this one's restore has stalled.
+
+        To that end the replica is reported in the state FULL, as if its disk were full.
+        """
         if key not in self.failed:
             self.failed[key] = ReplicaState.FULL
             self._host.report_failed()
@@ -140,9 +147,10 @@ class ReplicaLogs:
         self.queue(key)
 
     def note_diverged(self, key: PartitionKey, ending: str | None = DIVERGED_ENDING) -> None:
-        """Mark the replica as damaged, so that its log is replaced.
+        """Mark the replica as damaged, so that the controller removes it from the ISR.
 
-        The old folder gets the suffix `ending`. If `ending` is None, the replica keeps its log.
+        If `ending` is a suffix, the folder is later renamed with it, and the log is replicated
+        again. If `ending` is None, the replica keeps its log and catches up.
         """
         self.failed[key] = ReplicaState.DAMAGED
         self._diverged[key] = ending
@@ -235,7 +243,10 @@ class ReplicaLogs:
                 self.queue(key)
 
     def on_metadata(self, name: str, partition: PartitionMetadata) -> None:
-        """Queue a damaged replica for rebuilding, if the new metadata allows it."""
+        """Queue a damaged replica's log for replacement, if the new metadata makes that safe.
+
+        The class docstring has the conditions.
+        """
         key = (partition.topic_id, partition.index)
         if self.failed.get(key) is not ReplicaState.DAMAGED:
             return
@@ -271,7 +282,7 @@ class ReplicaLogs:
             )
 
     async def _open_batch(self, queue: dict[PartitionKey, None]) -> None:
-        """Open the first logs of a queue. Each stays queued until its result is handled."""
+        """Open up to BATCH_LOGS_MAX logs, and dequeue each once it has opened or failed."""
         await self._logs.find_hanging()
         batch: dict[PartitionKey, TopicMetadata] = {}
         for key in [*islice(queue, BATCH_LOGS_MAX)]:
@@ -324,7 +335,10 @@ class ReplicaLogs:
         self._host.take_up(topic, key[1], log)
 
     async def _put_aside(self, topic: TopicMetadata, key: PartitionKey) -> bool:
-        """Rename a damaged log's folder if that is still safe. Return whether to open the log."""
+        """Rename a damaged log's folder, if another broker leads or an operator accepted the loss.
+
+        Return whether the caller should go on to open a log for this replica.
+        """
         partition = topic.partitions[key[1]]
         leader_id = partition.leader_id
         has_diverged = key in self._diverged
@@ -358,7 +372,7 @@ class ReplicaLogs:
 def _open_some(
     openers: list[Callable[[], Log | Exception]], cancelled: threading.Event
 ) -> list[Log | Exception]:
-    """Open logs in order. Stop early after an error, a long recovery or a cancellation. Blocks."""
+    """Open logs in order, blocking. Stop after an error, a long recovery or a cancellation."""
     outcomes = []
     for opener in openers:
         outcome = opener()
