@@ -15,7 +15,8 @@ logger = logging.getLogger(__name__)
 
 
 class Diverged(Exception):
-    """The leader lacks the records from `first_offset` to `end_offset`, exclusive."""
+    """The leader lacks the follower's records in [first_offset, end_offset), which may be
+    committed."""
 
     def __init__(self, first_offset: int, end_offset: int) -> None:
         super().__init__(f"offsets {first_offset} to {end_offset - 1}")
@@ -31,8 +32,8 @@ class FollowedPartition:
     The caller must pass only data of the current leader epoch. A full or failed disk raises
     KAFKA_STORAGE_ERROR.
 
-    At most one of these is set: `request` while subscribing, `subscription` while receiving data,
-    and `retry_at_ms` while paused.
+    At most one of these attributes is set: `request` while subscribing, `subscription` while
+    receiving data, and `retry_at_ms` while paused.
     """
 
     __slots__ = (
@@ -85,10 +86,10 @@ class FollowedPartition:
     def append(
         self, position: int, batches: memoryview, high_watermark: int, log_start_offset: int
     ) -> bool:
-        """Append batches at offset `position`, and store the other two offsets in `leader_state`.
+        """Append batches at `position`, and note the leader's high watermark and log start offset.
 
-        Return False if `position` is not the log end offset. Raises DecodeError or ProtocolError
-        for invalid batches, or KAFKA_STORAGE_ERROR.
+        If `position` is not the log end offset, append nothing and return False. Raises DecodeError
+        or ProtocolError for invalid batches, or KAFKA_STORAGE_ERROR.
         """
         partition = self.partition
         log = partition.usable_log
@@ -110,7 +111,7 @@ class FollowedPartition:
         return True
 
     def append_placeholder(self, position: int, end_offset: int, leader_epoch: int) -> None:
-        """Append a placeholder for offsets that are damaged in the leader's log.
+        """Append a placeholder batch instead of records that are damaged in the leader's log.
 
         Raises OFFSET_OUT_OF_RANGE if `position` is not the log end offset, or KAFKA_STORAGE_ERROR.
         """
@@ -129,7 +130,8 @@ class FollowedPartition:
     def apply_leader_state(self, high_watermark: int, log_start_offset: int) -> None:
         """Adopt the leader's high watermark and log start offset, capped at the written log end.
 
-        The follower's log start offset can exceed the leader's, since followers also run retention.
+        If the follower's own retention has already moved its log start offset further, that offset
+        stays.
         """
         partition = self.partition
         machine, log = partition.machine, partition.usable_log
@@ -184,7 +186,8 @@ class FollowedPartition:
     def reset(self, log_start_offset: int) -> None:
         """Empty the log and restart it at the leader's log start offset.
 
-        Raises Diverged instead if a record at or above that offset may be committed.
+        Raises Diverged and keeps the log if it has possibly committed records at or above that
+        offset.
         """
         partition = self.partition
         log = partition.usable_log
@@ -205,8 +208,9 @@ class FollowedPartition:
         partition.truncated()
 
     def replace_outdated(self, log_start_offset: int, *, keeps_copy: bool) -> None:
-        """Empty the log so that it is copied again. This is needed if the leader's compaction has
-        removed tombstones or transaction markers that this follower never received.
+        """Empty the log so that it is replicated again from the start. This is needed if the
+        leader's compaction has removed tombstones or transaction markers that this follower never
+        received.
 
         With `keeps_copy`, the replica is first reported to the controller as damaged, and the old
         log is kept in a renamed folder.

@@ -31,8 +31,8 @@ STORAGE_RETRY_MS = 5_000
 REQUESTS_MAX = 250
 """The limit on pending SUBSCRIBE requests. Thousands at once would stall leader and follower."""
 ROUNDS_MAX = 1_000
-"""The limit on consecutive truncations of one log. Each removes a leader epoch, so needing more
-than this indicates a bug."""
+"""The limit on consecutive truncations of one log. Each truncation removes at least one leader
+epoch from the log, so reaching the limit indicates a bug."""
 
 PartitionKey: TypeAlias = tuple[Uuid, int]
 
@@ -51,11 +51,11 @@ class FollowerSession:
     - Paused: after a refusal, cancellation or error, the follower waits to subscribe again.
 
     A follower with a full disk leaves the ISR and receives no data. It still subscribes
-    periodically, to truncate and to learn the high watermark and the log start offset. Retention
-    and DeleteRecords need those offsets to free space.
+    periodically, to truncate records that the leader lacks and to learn the high watermark and the
+    log start offset. Retention and DeleteRecords need those offsets to free space.
 
-    A throttled replica (KIP-73) delays its acknowledgements while it catches up. Flow control then
-    slows that partition, while the others continue.
+    A throttled replica (KIP-73) delays its acknowledgements while it catches up. The leader limits
+    each partition's unacknowledged bytes, so only that partition slows down.
 
     - `wake` schedules a call of `next_message`, and `flush` calls it at once.
     - `elsewhere` moves a partition between the in-sync and catch-up streams.
@@ -84,16 +84,16 @@ class FollowerSession:
         self._wake = wake
         self._flush = flush
         self._lone: FollowedPartition | None = None
-        """The partition being written by `write_if_alone`. Its acknowledgement is sent at once,
-        since there are no others to batch it with."""
+        """The partition for which `write_if_alone` is running. If the write completes during that
+        call, it is acknowledged at once, since no other write is there to share the message."""
         self._followed: dict[PartitionKey, FollowedPartition] = {}
         self._requests: dict[int, FollowedPartition] = {}
         self._streaming: dict[int, FollowedPartition] = {}
         self._paused: dict[FollowedPartition, None] = {}
         self._unasked: OrderedDict[FollowedPartition, None] = OrderedDict()
-        """Partitions that subscribe once fewer than REQUESTS_MAX requests are pending."""
+        """Partitions that wait to subscribe until fewer than REQUESTS_MAX requests are pending."""
         self._unwritten: dict[FollowedPartition, None] = {}
-        """Partitions that subscribe once their queued writes are done."""
+        """Partitions that wait to subscribe until their queued writes are done."""
         self._unacknowledged: list[FollowedPartition] = []
         self._request_numbers = requests
         self._elsewhere = elsewhere
@@ -108,7 +108,7 @@ class FollowerSession:
 
     @property
     def paused(self) -> bool:
-        """Whether a paused partition waits for its retry in `on_tick`."""
+        """Whether any partition is paused. `on_tick` subscribes such partitions again."""
         return bool(self._paused)
 
     def follow(self, partition: Replica) -> None:
@@ -243,9 +243,10 @@ class FollowerSession:
             self._note_progress(followed)
 
     def _outdated(self, followed: FollowedPartition, leader_log: LeaderLog, log_start: int) -> None:
-        """Empty a log that may have missed a tombstone or transaction marker (compaction.py).
+        """Empty the follower's log and replicate it again, because it may lack a tombstone or
+        transaction marker that the leader has compacted away (compaction.py).
 
-        Wait if the leader's log may be damaged, or if writes are still queued here.
+        This is postponed while the leader's log may be damaged, or the follower has queued writes.
         """
         self._leave(followed, tell=True)
         if leader_log.may_have_damage:
@@ -321,7 +322,8 @@ class FollowerSession:
         return True
 
     def _failed(self, followed: FollowedPartition, error: ProtocolError | DecodeError) -> None:
-        """Unsubscribe and pause after a log error, so that commits continue (SAFETY rule 9)."""
+        """Unsubscribe after an error in the follower's log, and retry later. A storage error is
+        reported to the leader, so that it shrinks the ISR and keeps committing (SAFETY rule 9)."""
         if not isinstance(error, DiskFull):  # the directory logs a full disk once
             logger.warning(
                 "cannot follow %r from broker %d: %s", followed.partition, self.leader_id, error
@@ -350,9 +352,10 @@ class FollowerSession:
         return message
 
     def note_written(self, partition: Replica, has_dropped: bool = False) -> None:
-        """Acknowledge newly written or synced data.
+        """Acknowledge to the leader the data that this follower has just written or synced.
 
-        `has_dropped` means that queued batches could not be written, which pauses the partition.
+        `has_dropped` means that queued batches could not be written. The follower then ends the
+        subscription instead, and subscribes again after a delay.
         """
         followed = self._followed.get((partition.topic_id, partition.index))
         if followed is None:
@@ -372,7 +375,7 @@ class FollowerSession:
             self._state(followed, *followed.leader_state)
 
     def note_disk_delay(self, partition: Replica) -> None:
-        """Report the partition's disk delay to the leader if it has changed."""
+        """Report to the leader how long the partition's disk writes take, if that has changed."""
         followed = self._followed.get((partition.topic_id, partition.index))
         if followed is None:
             return
@@ -390,7 +393,8 @@ class FollowerSession:
             self._tell(frames.frame(frames.DISK_DELAY, followed.subscription, body))
 
     def note_log_start(self, partition: Replica) -> None:
-        """Report the saved log start offset, for which DeleteRecords may be waiting."""
+        """Send the leader the log start offset that this follower has saved to disk. A
+        DeleteRecords request may be waiting for it."""
         followed = self._followed.get((partition.topic_id, partition.index))
         if followed is not None and followed.subscription is not None:
             body = frames.OFFSET_BODY.pack(followed.saved_log_start_offset)

@@ -123,7 +123,7 @@ class FollowerStream:
             self._session.note_log_start(partition)
 
     def redial(self) -> None:
-        """Skip the reconnect back-off, because the leader's registration changed."""
+        """Skip the reconnect back-off, because the leader's broker registration changed."""
         self._redial.set()
 
     async def run(self) -> None:
@@ -263,8 +263,9 @@ class _Heard:
 class FollowerStreams:
     """Assigns each followed partition to its leader's in-sync or catch-up stream (SAFETY rule 11).
 
-    In each leader epoch a partition starts on the in-sync stream. The leader knows the lag and
-    decides when it switches. `open_stream(leader_id, catch_up)` starts a stream on first use.
+    In each leader epoch a partition starts on the in-sync stream. The leader decides from the
+    follower's lag when the partition switches streams. `open_stream(leader_id, catch_up)` starts a
+    stream on first use.
     """
 
     __slots__ = ("_followed", "_on", "_open_stream", "_streams")

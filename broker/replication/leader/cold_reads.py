@@ -1,7 +1,7 @@
 """Reads log data for followers in threads, so that the event loop never waits for the disk.
 
-Only data outside the page cache needs a thread. The thread also prefetches the following bytes,
-which the leader scans to find the next batches.
+Only data outside the page cache needs a thread. The thread also prefetches the bytes after the
+requested range, because the leader will scan them to find the next batches.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Log operations for the leader of a partition that broker/mirror copies from another cluster.
 
-The batches keep their source offsets, and bypass the topic's rules for producers. Followers
+The batches keep their source offsets, and skip the checks that apply to produced batches. Followers
 replicate them as usual. All functions raise the errors of `Replica.check_leader`.
 """
 
@@ -22,7 +22,7 @@ logger = logging.getLogger(__name__)
 
 
 def append_copied(partition: Replica, batches: bytearray, record_count: int) -> None:
-    """Append batches that have this leader's epoch and continue its log without a gap.
+    """Append mirrored batches. They must carry this leader's epoch and start at its log end.
 
     The caller must not change `batches` afterwards. Raises the errors of `Log.append_as_follower`.
     """

@@ -38,11 +38,11 @@ class LeaderSession:
 
     The session responds to a follower's SUBSCRIBE requests, and packs the batches of many
     partitions into each message. It moves partitions between the follower's in-sync and catch-up
-    streams (SAFETY rule 11). The offsets that the follower reports expire with the session (rule
+    streams (SAFETY rule 11). When the session ends, the leader forgets the follower's offsets (rule
     10).
 
-    A session serves at most `subscriptions_max` partitions. Each may have `partition_credit_bytes`
-    plus one batch unacknowledged. send_queue.py limits the stream as a whole.
+    A session serves at most `subscriptions_max` partitions. A partition's unacknowledged data is
+    limited to `partition_credit_bytes` plus one batch. send_queue.py limits the stream as a whole.
 
     - `find` returns a partition or raises ProtocolError.
     - `wake` schedules a call of `next_message`, and must be cheap.
@@ -218,7 +218,8 @@ class LeaderSession:
         self._queue.appended(subscription, size)
 
     def mark_state(self, subscription: Subscription) -> None:
-        """Send the new high watermark and log start offset with the next data or tick."""
+        """Note that the high watermark or log start offset has changed. The follower receives both
+        with the next DATA frame, or at the next `on_tick`."""
         self._untold[subscription] = None
 
     def send_limits(self, subscription: Subscription, limits: Limits) -> None:
@@ -232,7 +233,7 @@ class LeaderSession:
         self._tell(frames.frame(frames.CANCELLED, subscription.number, body))
 
     def _give_up(self, subscription: Subscription, code: ErrorCode) -> None:
-        """Cancel a subscription whose data cannot be read. The follower will subscribe again."""
+        """Cancel a subscription after a failed log read. The follower will subscribe again."""
         if subscription.active:
             subscription.end()
             self.cancel(subscription, code)
@@ -259,7 +260,8 @@ class LeaderSession:
 
     @property
     def is_gathering(self) -> bool:
-        """Whether data is held back for batching. If so, call `next_message` in ARRIVAL_MS_MAX."""
+        """Whether data is held back for batching. If so, the caller must call `next_message` again
+        after ARRIVAL_MS_MAX."""
         return self._queue.is_gathering
 
     def next_message(self) -> list[Buffer] | None:
@@ -341,7 +343,8 @@ class LeaderSession:
     def _go_on_throttled(self, subscription: Subscription) -> None:
         """Move a throttled follower to the in-sync stream if it has caught up, or else requeue it.
 
-        This runs right after a send, because the throttle can delay the next send for long.
+        The check runs right after a send, so that a follower that has caught up need not wait for
+        the throttle again.
         """
         try:
             arrived = subscription.has_arrived()
@@ -394,7 +397,8 @@ class LeaderSession:
     ) -> None:
         """Read `found` in a thread, then requeue the subscription.
 
-        With `is_for_look_up`, the read only fills the page cache for an offset look-up.
+        With `is_for_look_up`, the bytes are not sent. They are only loaded into the page cache, so
+        that the search for the follower's offset does not block.
         """
         if self._cold_reads >= COLD_READS_MAX:
             self._queue.add(subscription, wakes=False)  # woken when another read ends

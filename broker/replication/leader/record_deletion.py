@@ -1,7 +1,7 @@
 """DeleteRecords (KIP-107) on the leader.
 
-The leader advances its log start offset and sends it to the followers. A replica's new offset
-counts for the low watermark only once it is saved (group_commit.py).
+The leader advances its log start offset and sends it to the followers. The response waits until
+every live replica has saved the new offset to disk (group_commit.py).
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ def check_deletion(partition: Replica, offset: int) -> int:
 
 
 def needs_floor(partition: Replica) -> bool:
-    """Whether the new log start offset must first be stored in the cluster metadata. Tiered topics
-    need this to hide their archived records too."""
+    """Whether deleting records requires storing the new log start offset in the cluster metadata
+    first. True for tiered topics, where that stored offset hides the archived records below it."""
     log = partition.usable_log
     return log.config.is_tiered or partition.host.remote_tier.is_tiered(log)
 

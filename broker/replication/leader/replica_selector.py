@@ -1,7 +1,8 @@
 """Chooses the replica from which a consumer should read (KIP-392).
 
-A candidate must be in sync, be in the consumer's rack, and have the fetch offset. The leader serves
-if it is a candidate or if there is none. Otherwise the candidate with the longest log serves.
+A candidate must be in sync, be in the consumer's rack, and have the fetch offset. The leader is
+chosen if it is a candidate, or if there are no candidates. Otherwise the candidate with the highest
+log end offset is chosen.
 """
 
 from __future__ import annotations

@@ -15,28 +15,33 @@ from ottla.core.clock import Clock
 GATHER_BYTES: Final = 128 * 1024
 """A stream stops holding data back for batching once it has this many unsent bytes."""
 UNAWAITED_BYTES: Final = 512 * 1024
-"""If no acks=all producer waits, a partition may collect this many bytes before it sends."""
+"""The most bytes of a partition that are held back for batching while no acks=all producer
+waits."""
 LATE_MS: Final = 3
 """An acknowledgement is *late* if it takes this much longer than the stream's shortest round trip.
 That indicates a busy broker."""
 QUIET_BYTES: Final = 8 * 1024
-"""An acknowledgement of fewer bytes never counts as late (LATE_MS), so that low-traffic partitions
-are not delayed."""
+"""An acknowledgement that covers fewer bytes than this never counts as late (LATE_MS). A late one
+makes the leader hold new data back, which would delay low-traffic partitions."""
 ARRIVAL_MS_MAX: Final = 20
-"""New data waits about this long for the follower to acknowledge the previous message, and is then
-sent anyway."""
+"""Roughly the longest time for which the leader holds new data back for batching, while it waits
+for the follower to acknowledge the previous message."""
 ROUND_TRIP_MS_MAX: Final = 1_000
 LARGE_BYTES: Final = 128 * 1024
-"""A partition that sends this much at once is served after the others."""
+"""A frame of at least this size is *large*. Partitions with large frames send after the others."""
 SHARED_MS: Final = 1_000
 SHARED_BYTES_PER_MS: Final = 256 * 1024
-"""Keeps small frames from queuing behind large ones. For SHARED_MS after a small frame, large
-frames are sent only while the unacknowledged bytes are below this rate times the shortest round
-trip. Scaling by the round trip keeps a high-latency link full."""
+"""Limits large frames, so that small frames do not queue behind them.
+
+A large frame is sent only while the stream's unacknowledged bytes are below this value times the
+shortest round-trip time. A high-latency link thus gets a higher limit and stays busy. The limit
+applies for SHARED_MS after each small frame.
+"""
 THROTTLED_BYTES_MIN = 64 * 1024
 THROTTLED_SHARE_MS = 200
 """Unacknowledged data for throttled replicas is limited to the leader's throttle rate times this
-duration. A follower must accept that much from each leader, even if it exceeds its own rate."""
+duration. The duration is short because each leader can send that much before the follower's own
+throttle takes effect."""
 
 Send: TypeAlias = Callable[[list[Buffer], Subscription, int], int]
 """Adds a subscription's batches to a message, given a byte limit. Returns the bytes added."""
@@ -47,7 +52,7 @@ class Gathering:
 
     Each message has a high fixed cost. While a message is unacknowledged, new data therefore waits
     until GATHER_BYTES have collected or ARRIVAL_MS_MAX has passed. Waiting longer would leave the
-    followers idle. A producer that awaits each record is not delayed.
+    followers idle. If all earlier data is acknowledged, new data is sent at once.
     """
 
     __slots__ = ("_awaited", "_bytes", "_is_full", "_sent_ms")
@@ -65,7 +70,8 @@ class Gathering:
         return self._bytes >= GATHER_BYTES
 
     def add(self, subscription: Subscription, *, is_all: bool) -> None:
-        """Record that the next message has data of `subscription` (all of it, if `is_all`)."""
+        """Record that the message being built has data of `subscription`. If `is_all` is false,
+        more data remains, and the following message is not held back."""
         # Do not wait for an acknowledgement that an fsync, a slow disk or a large frame delays.
         if not (subscription.partition.durable or subscription.slow or subscription.large):
             self._awaited = subscription
@@ -91,15 +97,15 @@ class Gathering:
 class SendQueue:
     """Decides which subscription of a leader's stream sends next, and how much.
 
-    The follower's *credit* limits the unacknowledged bytes; the leader exceeds it by one frame at
-    most. Throttled replicas get at most half of the credit, so that others continue. Replicas on
-    slow disks share a second, full credit.
+    The follower sets a limit on unacknowledged bytes, its *credit*. The leader exceeds the credit
+    by one frame at most. Throttled replicas may use only half of it, so that they cannot block the
+    others. Replicas on slow disks count against a separate limit of the same size.
 
-    A subscription with data is in one of five queues, served in this order: internal topics, other
-    topics, slow disks, large senders, throttled replicas (KIP-73, catch-up stream only).
+    Subscriptions with data are served in this order: internal topics, other topics, replicas on
+    slow disks, partitions with large frames, throttled replicas (KIP-73, catch-up stream only).
 
     `wake` is called when there is data to send. `throttle` counts the bytes sent to throttled
-    replicas, and delays them on a catch-up stream.
+    replicas, but delays sending only on a catch-up stream.
     """
 
     __slots__ = (
@@ -152,7 +158,8 @@ class SendQueue:
         self.throttled_in_flight_bytes = 0
         self.slow_in_flight_bytes = 0
         self.is_gathering = False
-        """Whether data is held back for batching. If so, call `send` again in ARRIVAL_MS_MAX."""
+        """Whether data is held back for batching. If so, the caller must call `send` again after
+        ARRIVAL_MS_MAX."""
 
     # ---- waiting
 
@@ -185,9 +192,9 @@ class SendQueue:
     def add_or_gather(self, subscription: Subscription) -> None:
         """Queue a subscription, or hold its data back for batching if no acks=all producer waits.
 
-        The data is held until the partition's previous frame is acknowledged. If that happens late
-        (LATE_MS), the wait lasts the full ARRIVAL_MS_MAX, to leave a busy broker time for
-        producers.
+        The data is held until the partition's previous frame is acknowledged. A late
+        acknowledgement (LATE_MS) indicates a busy broker. The data is then held for the full
+        ARRIVAL_MS_MAX, since fewer messages leave the broker more time for producers.
         """
         if (
             subscription.partition.feed.awaited_end_offset > subscription.position
@@ -313,7 +320,7 @@ class SendQueue:
     # ---- bytes in flight
 
     def sent(self, subscription: Subscription, size: int, *, is_all: bool) -> None:
-        """Count a sent frame as in flight. `is_all` means that it reaches the leader's log end."""
+        """Count a frame as in flight. `is_all` means that its data ends at the leader's log end."""
         now_ms = self._clock.now_ms()
         subscription.in_flight.append((subscription.position, size, now_ms))
         subscription.gathered_bytes = 0

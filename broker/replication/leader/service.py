@@ -1,7 +1,7 @@
 """Accepts replication streams on the leader, and runs a LeaderSession for each.
 
-The first message must arrive in time and name this cluster and broker. Otherwise the call is
-refused before any data is sent or state is kept.
+The follower's first message must arrive within `handshake_ms_max` and name this cluster and broker.
+Otherwise the stream is refused before any data is sent or state is kept.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ class ReplicationService:
         self._reads.close()
 
     def add_to_server(self, server: GrpcServer) -> None:
-        """Register the stream on the server of the internal listener, before it starts."""
+        """Register the replication RPC on the internal listener, before `server` starts."""
         handler: grpc.RpcMethodHandler[bytes, bytes] = grpc.stream_stream_rpc_method_handler(
             self._call
         )

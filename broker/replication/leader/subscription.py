@@ -20,14 +20,14 @@ if TYPE_CHECKING:
     from storage.log import LogSlice
 
 FAR_BYTES = 16 * 1024 * 1024
-"""A follower outside the ISR moves to the catch-up stream if it lags by more than this. The value
-equals a stream's limit on unacknowledged bytes, and exceeds what a partition keeps in memory."""
+"""A follower outside the ISR moves to the catch-up stream if it lags by more than this. Such a
+backlog is more than a stream may have in flight, and more than the leader keeps in memory."""
 NEAR_BYTES = 4 * 1024 * 1024
 """A follower on the catch-up stream returns to the in-sync stream once it lags by at most this."""
 THROTTLED_NEAR_BYTES = 64 * 1024
-"""A throttled follower uses the catch-up stream while it lags by more than this, because throttling
-the in-sync stream would delay commits. Once back on the in-sync stream, it may lag by NEAR_BYTES.
-"""
+"""A throttled follower that lags by more than this moves to the catch-up stream, where throttling
+delays no commits. After it has caught up and returned to the in-sync stream, the higher limit
+NEAR_BYTES applies."""
 
 
 class SubscriptionStream(Protocol):
@@ -95,26 +95,28 @@ class Subscription:
         """Unacknowledged frames, oldest first: (end offset, bytes, time sent)."""
         self.in_flight_bytes = 0
         self.gathered_bytes = 0
-        """Bytes written since the last frame was sent."""
+        """Bytes appended to the leader's log since the last frame was sent."""
         self.gather_until_ms = 0
         """Data may be held back for batching until this time, unless an acks=all producer waits."""
         self.queued = False
         self.large = False
-        """Whether the last or next frame has at least LARGE_BYTES."""
+        """Whether the last frame, or an append since then, had at least LARGE_BYTES. If so, other
+        partitions send first."""
         self.slow = False
         """Whether the follower's disk is slow."""
         self.throttled = False
-        """What `is_throttled` returned last; only set on the catch-up stream."""
+        """The cached result of `is_throttled`. Always False on the in-sync stream."""
         self.loads = 0  # disk reads that the current offset look-up has needed
         self.reading = False
         """True while a thread reads this subscription's data from disk."""
         self.read: bytes | None = None
         """Unsent batches that a thread has read, starting at `position`."""
         self.limits: Limits | None = None
-        """Which tombstones and transaction markers the follower was last allowed to remove."""
+        """The limits last sent to the follower on which tombstones and transaction markers its
+        compaction may remove."""
         self.removed = Removed()
-        """The offset below which the leader's compaction had removed tombstones and transaction
-        markers when the subscription began."""
+        """How far the leader's compaction had removed tombstones and transaction markers when the
+        subscription began. Used to detect later removals that the follower would miss."""
         self.active = True
 
     # ---- life cycle
@@ -180,7 +182,8 @@ class Subscription:
     # ---- from the follower
 
     def progressed(self, log_end_offset: int) -> None:
-        """Report an acknowledged offset to the state machine, except on the catch-up stream."""
+        """Pass the follower's acknowledged offset to the state machine. Offsets on the catch-up
+        stream are ignored, so that acks=all never waits for a follower that is far behind."""
         if self.catch_up:
             return
         partition = self.partition
@@ -233,14 +236,15 @@ class Subscription:
     # ---- reading
 
     def find_kept(self, bytes_max: int) -> tuple[list[Buffer], int] | None:
-        """The fast path of `find`: return batches from memory for an ISR member, or else None."""
+        """Return the next batches and their end offset from memory, as a fast path for ISR members.
+        If the result is None, the caller must use `find`."""
         partition = self.partition
         if self.catch_up or self.follower_id not in partition.machine.maximal_isr:
             return None
         return partition.feed.tail.read(self.position, bytes_max)
 
     def find(self, bytes_max: int) -> tuple[list[Buffer], int] | LogSlice | None:
-        """Return whole batches from `position` on and their end offset, or None at the log end.
+        """Return (batches, their end offset), starting at `position`, or None at the log end.
 
         Batches on disk are returned as a LogSlice, which verifies them when it is read. Raises
         OFFSET_OUT_OF_RANGE if retention or compaction has removed records that the follower needs.
@@ -259,8 +263,9 @@ class Subscription:
     def skip_damage(self, error: NotRepaired) -> tuple[int, int] | None:
         """Skip a damaged range of the leader's log if its repair takes too long.
 
-        The follower fills the gap with a placeholder. Return the placeholder's (end offset, leader
-        epoch), or None if the follower must keep waiting for the repair.
+        The follower appends a placeholder batch that marks the range as damaged. Return the
+        placeholder's (end offset, leader epoch), or None if the follower must keep waiting for the
+        repair.
         """
         partition, position = self.partition, self.position
         log = partition.usable_log
@@ -274,7 +279,8 @@ class Subscription:
         return self.position, -1 if leader_epoch is None else leader_epoch
 
     def fail_reading(self, error: OSError) -> NoReturn:
-        """Handle an I/O error on a slice that `find` returned. Always raises."""
+        """Handle a failed log read: raise NotRepaired for a damaged batch, or KAFKA_STORAGE_ERROR
+        for a disk failure."""
         partition = self.partition
         try:
             partition.usable_log.fail_reading(error)
@@ -285,7 +291,11 @@ class Subscription:
     # ---- throttling and the choice of the stream
 
     def is_throttled(self) -> bool:
-        """Whether the follower is outside the ISR, and the topic throttles it or its leader."""
+        """Whether replication to this follower is throttled. An ISR member is never throttled.
+
+        Any other follower is throttled if `follower.replication.throttled.replicas` lists it, or if
+        `leader.replication.throttled.replicas` lists the leader.
+        """
         partition = self.partition
         throttled = partition.throttled
         if throttled is NOT_THROTTLED or self._is_in_sync():

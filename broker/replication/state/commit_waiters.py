@@ -1,7 +1,7 @@
 """Tracks the requests that wait for the high or the low watermark. No I/O.
 
-A waiter is released once the watermark is at or above its offset. It stores no leader epoch,
-because a new epoch fails all waiters (SAFETY rule 8).
+A waiter is released once the watermark is at or above its offset. Waiters need no leader epoch,
+because a change of epoch fails all waiters (SAFETY rule 8).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ OFFSET_MAX = 2**63 - 1
 
 
 class OffsetWaiters:
-    """Waiting requests, ordered by offset. `ids` must yield ascending ids, and may be shared."""
+    """Requests that each wait for an offset. `ids` supplies the waiter ids, in ascending order."""
 
     __slots__ = ("_heap", "_ids", "_waiting")
 
@@ -29,7 +29,7 @@ class OffsetWaiters:
         return len(self._waiting)
 
     def add(self, next_offset: int) -> int:
-        """Add a waiter and return its id."""
+        """Add a request that waits for `next_offset`, and return its waiter id."""
         waiter = next(self._ids)
         heapq.heappush(self._heap, (next_offset, waiter))
         self._waiting.add(waiter)
@@ -72,8 +72,9 @@ class OffsetWaiters:
 class LowWatermark:
     """The lowest log start offset of the leader and its live followers (KIP-107).
 
-    DeleteRecords requests wait for this offset. It is -1 until every live follower has reported.
-    Only offsets saved on disk count, so a crash after the response restores no deleted record.
+    DeleteRecords requests wait for this offset. It is -1 until every live follower has reported its
+    log start offset. Only offsets saved on disk count, so a crash after the response restores no
+    deleted record.
 
     `saved` is this broker's own saved log start offset.
     """

@@ -1,8 +1,9 @@
 """Decides when a disk is too slow for its replica to stay in the ISR. No I/O.
 
-A replica leaves only if its disk is far slower than those of enough other members. A disk's *delay*
-is how long its writes take. Each broker measures it in its writer threads, which excludes network
-and CPU delays. Followers report their delay to the leader.
+A replica leaves only if the members with far faster disks can form an ISR without it.
+
+A disk's *delay* is how long its writes take. Each broker measures the delay in its writer threads,
+so that network and CPU delays do not count. Followers report their delay to the leader.
 
 Delays are rounded down to 0, 50, 100, 200, 400 ms and so on, so that they rarely change.
 """
@@ -16,39 +17,45 @@ from typing import Final, NamedTuple
 SAMPLE_MS: Final = 250
 STEP_MS_MIN: Final = 50
 SLOW_MS: Final = 200
-"""A disk with less delay is never slow."""
+"""A disk counts as slow only if its writes take at least this long."""
 FACTOR: Final = 4
 """A disk is "far slower" if its delay is at least this many times another's."""
 LEAVE_AFTER_MS: Final = 5_000
 """A replica leaves the ISR after its disk has been far slower than the others for this long."""
 HEALTHY_MIN: Final = 2
-"""A slow disk never shrinks the ISR below this size, or below `min.insync.replicas`."""
+"""A replica is removed from the ISR for its slow disk only if at least this many members with fast
+disks remain, and at least `min.insync.replicas`."""
 
 WINDOW_SAMPLES: Final = 6
-"""A disk's delay is the maximum of this many recent samples (1.5 s). That covers the second between
-two probes of an idle disk."""
+"""A disk's delay is the maximum of this many recent samples (1.5 s). An idle disk is measured only
+once per second, so the window must be longer than 1 s."""
 LASTING_SAMPLES: Final = 16
 RECOVERY_MS_MIN: Final = 10_000
 RECOVERY_MS_MAX: Final = 320_000
-"""A disk that was slow for 4 s must be fast for RECOVERY_MS_MIN before its replicas rejoin the ISR.
-Each relapse doubles that wait, up to RECOVERY_MS_MAX. The doubling starts over once the disk has
-been fast for twice RECOVERY_MS_MAX."""
+"""The longest time for which a disk must stay fast before its replicas may rejoin the ISR.
+
+The wait applies once a disk has been slow for 4 s. It starts at RECOVERY_MS_MIN and doubles with
+each relapse. It is reset once the disk has been fast for twice RECOVERY_MS_MAX.
+"""
 STUCK_SAMPLES: Final = 60
-"""A disk whose current operation has run for 15 s is treated as full."""
+"""If one disk operation lasts this many samples (15 s), the broker reports the disk as full, so
+that replicas on other brokers take over."""
 _DELAY_MS_MAX: Final = 1 << 20
 
 
 class DiskDelay(NamedTuple):
     now_ms: int = 0
     recent_ms: int = 0
-    """The peak delay of a slow disk until it has recovered; otherwise the current delay."""
+    """The delay that decides whether a replica may join the ISR. It equals the current delay,
+    except that a slow disk keeps its peak delay until it has recovered."""
 
 
 NO_DELAY: Final = DiskDelay()
 
 
 def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: int) -> bool:
-    """Whether the `others` include enough disks far faster than `delay_ms` to form an ISR."""
+    """Whether a disk whose writes take `delay_ms` is too slow for the ISR. That requires enough far
+    faster disks among `others` to form an ISR without it."""
     if delay_ms < SLOW_MS:
         return False
     # The real delay can be almost twice the rounded one.
@@ -57,9 +64,10 @@ def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: 
 
 
 class DelayHistory:
-    """Computes a disk's delay from samples.
+    """Tracks how long a disk's writes take, from periodic samples.
 
-    Time is counted in samples, so a process pause counts as only one slow operation.
+    Elapsed time is counted in samples, not by the clock. A long pause of the process therefore
+    counts as one slow sample, not as a long period of slowness.
     """
 
     __slots__ = ("_fast", "_held_ms", "_recovery_ms", "_running", "_slow", "_window", "delay")
@@ -81,8 +89,8 @@ class DelayHistory:
         return self._running >= STUCK_SAMPLES
 
     def on_sample(self, longest_ms: int, running_ms: int) -> None:
-        """Record the duration of the slowest disk operation since the last sample, and how long the
-        current operation has run."""
+        """Add a sample. `longest_ms` is the duration of the slowest disk operation since the last
+        sample. `running_ms` is how long the current operation has run."""
         self._window.append(max(longest_ms, running_ms))
         self._running = self._running + 1 if running_ms > self._running * SAMPLE_MS / 2 else 0
         steps = min(max(self._window), _DELAY_MS_MAX) // STEP_MS_MIN

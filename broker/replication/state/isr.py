@@ -1,7 +1,8 @@
 """The states of a leader's ISR, and the effects that the partition's state machine returns.
 
-The high watermark waits for `maximal`: every replica that the controller may have in the ISR, and
-so may elect. min.insync.replicas is checked against `members`, the committed ISR. The states follow
+Each state has two sets of replicas. `members` is the committed ISR, which counts for
+min.insync.replicas. `maximal` also includes a proposed member, since the controller may already
+have added it and could elect it. The high watermark waits for all of `maximal`. The states follow
 Kafka's Partition.scala:
 
     CommittedIsr   No change is pending.
@@ -22,12 +23,14 @@ UNKNOWN_BROKER_EPOCH = -1
 
 @dataclass(frozen=True, slots=True)
 class IsrChange:
-    """An ISR that the leader proposes, valid only if both epochs are still current."""
+    """An ISR that the leader proposes. The controller refuses it if the leader epoch or the
+    partition epoch is stale."""
 
     leader_epoch: int
     partition_epoch: int
     isr: tuple[tuple[int, int], ...]
-    """(broker id, broker epoch) of every member. The controller refuses one that has restarted."""
+    """(broker id, broker epoch) of every member. The epoch lets the controller refuse a member that
+    has since restarted."""
     slow: int | None = None
     """The member that is removed for its slow disk, if any."""
 
@@ -91,8 +94,8 @@ class WaitersFailed:
 
 @dataclass(frozen=True, slots=True)
 class BecameLeader:
-    """The replica must record the epoch in its log before any append, and cancel its followers'
-    subscriptions."""
+    """This broker now leads. It must record the leader epoch in its log before any append, and
+    cancel the followers' existing subscriptions."""
 
     leader_epoch: int
     start_offset: int

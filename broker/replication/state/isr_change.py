@@ -5,17 +5,19 @@ if it has not caught up for `replica_lag_ms_max`, cannot append, or is *silent* 
 responding). Removals have priority, because they can unblock the high watermark.
 
 A member also leaves if its disk has been far slower than the others' for some seconds
-(disk_delay.py). If that is the leader, it proposes the ISR without itself, and the controller
-elects another member. A replica with such a disk joins only if the ISR needs it.
+(disk_delay.py). If that member is the leader, it proposes the ISR without itself, and the
+controller elects another member. A replica with a slow disk joins only if the ISR has too few
+faster members.
 
-If removing the silent followers would take the ISR below min.insync.replicas, and there are at
-least min.insync.replicas of them, the leader *resigns* instead. It proposes one of them as its
-successor and the only ISR member, for two reasons:
+Silent followers can mean that the leader itself is cut off. The leader therefore *resigns* if
+min.insync.replicas cannot be met without the silent followers, but can be met by them alone. It
+proposes one of them as its successor. The proposed ISR contains only that successor, for two
+reasons:
 
-- The successor may be dead. An ISR below min.insync.replicas stops the high watermark, so all
-  former members remain eligible for election (SAFETY rule 6).
-- The successor has nobody in its ISR to resign to. If no broker reaches another, the leadership
-  therefore moves only once.
+- The successor may be dead. An ISR below min.insync.replicas stops the high watermark, so the
+  former members miss no committed record and can still be elected (SAFETY rule 6).
+- A leader that is alone in its ISR cannot resign. Leadership therefore does not keep moving when
+  all brokers are cut off from each other.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ class IsrFacts:
     required_in_sync: int = 1
     """min(min.insync.replicas, replication factor)."""
     unreachable: frozenset[int] = frozenset()
-    """Brokers from which this broker cannot replicate."""
+    """Brokers that do not respond when this broker connects to them as a follower."""
     own_disk: DiskDelay = NO_DELAY
     slow: int | None = None
     """The ISR member to remove because of its slow disk, if any."""
@@ -90,7 +92,8 @@ def decide_isr_change(
 def is_too_slow(
     facts: IsrFacts, followers: Mapping[int, FollowerProgress], replica: int, delay_ms: int
 ) -> bool:
-    """Whether the ISR has enough connected members whose disks are far faster than `replica`'s."""
+    """Whether `replica`, whose writes take `delay_ms`, is too slow for the ISR. Its disk is
+    compared with those of the other connected ISR members (`is_far_slower`)."""
     others = (
         facts.own_disk if member == facts.node_id else followers[member].disk
         for member in facts.members
@@ -128,8 +131,9 @@ def _may_join(
 
     It must have caught up recently, or the next tick would remove it again.
 
-    The preferred leader joins only if this broker can replicate from it. Otherwise it would
-    repeatedly be elected, lose its followers and resign.
+    The preferred leader joins only if this broker can also connect to it as a follower. Otherwise
+    the preferred leader would be elected, be unreachable for its followers and resign, over and
+    over.
     """
     end = follower.log_end_offset
     return (
@@ -159,7 +163,7 @@ def _change(
 def _broker_epoch(
     member: int, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
 ) -> int:
-    """The broker epoch with which the member subscribed, or else its registered one."""
+    """The broker epoch from the member's subscription or, without one, from its registration."""
     follower = followers.get(member)
     if follower is not None and follower.broker_epoch is not None:
         return follower.broker_epoch

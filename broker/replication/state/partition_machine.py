@@ -3,10 +3,10 @@
 Invariants, checked by property tests:
 
 - The high watermark never falls within a leader epoch. It does not advance while the ISR is smaller
-  than required (SAFETY rule 6).
+  than min(min.insync.replicas, replication factor) (SAFETY rule 6).
 - It advances only to an offset that the whole maximal ISR has reached (SAFETY rule 5).
-- At most one ISR change is pending. Only the controller's response or metadata with a higher
-  partition epoch settles it, never a time-out.
+- At most one ISR change is pending. It never times out, but stays pending until the controller
+  responds or metadata with a higher partition epoch arrives.
 - A waiting request succeeds only in the leader epoch in which it began (SAFETY rule 8).
 
 Only the `on_…`, `wait…` and `forget` methods change the state. The `on_…` methods return effects,
@@ -40,7 +40,8 @@ from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, ProtocolError
 
 REFUSAL_PAUSE_MS = 500
-"""How long the leader waits for newer broker metadata after the controller refuses an ISR."""
+"""After the controller refuses an ISR change, the leader proposes no other for this long, so that
+newer broker metadata can arrive."""
 
 
 class Role(Enum):
@@ -54,9 +55,9 @@ class Role(Enum):
 class PartitionMachine:
     """Decides a partition's role, ISR and high watermark.
 
-    `log_end_offset` is the end of this broker's written data. The leader's high watermark never
-    passes `counted_end`. That is the end of the fsynced data if flush.messages=1, and otherwise
-    equals `log_end_offset` (SAFETY rule 9).
+    `log_end_offset` is the end of this broker's written data. `counted_end` is the end of the data
+    that counts for the high watermark. It is the end of the fsynced data if flush.messages=1, and
+    otherwise equals `log_end_offset` (SAFETY rule 9).
     """
 
     __slots__ = (
@@ -101,7 +102,7 @@ class PartitionMachine:
         self.node_id = node_id
         self.role = Role.FOLLOWER
         self.is_suspended = False
-        """While this is set, the replica is a follower even if it is elected."""
+        """While this is set, the replica is a follower even if the metadata names it as leader."""
         self.leader_id: int | None = None
         self.leader_epoch = -1
         self.partition_epoch = -1
@@ -167,7 +168,8 @@ class PartitionMachine:
 
     @property
     def has_slow_disk(self) -> bool:
-        """Whether an ISR member reports a slow disk. If so, call `on_tick` more often."""
+        """Whether an ISR member has a slow disk. The caller then runs `on_tick` more often, so that
+        the member is removed promptly."""
         return self._own_disk.now_ms >= SLOW_MS or any(
             follower.disk.now_ms >= SLOW_MS and replica in self.maximal_isr
             for replica, follower in self.followers.items()
@@ -190,8 +192,9 @@ class PartitionMachine:
     ) -> Sequence[Effect]:
         """Apply committed metadata, unless it is stale (SAFETY rule 13).
 
-        A new leader's epoch starts at `queued_end`, after the batches still queued for writing.
-        `queued_end` and `counted_end` default to `log_end_offset`.
+        `queued_end` is the log end including batches still queued for writing. If this broker
+        becomes leader, its epoch starts there. `counted_end` is the end of the data that counts for
+        the high watermark. Both default to `log_end_offset`.
         """
         if view.leader_epoch < self.leader_epoch or view.partition_epoch <= self.partition_epoch:
             return ()
@@ -226,7 +229,7 @@ class PartitionMachine:
         return effects
 
     def on_suspended(self) -> Sequence[Effect]:
-        """Stop leading until `on_resumed`, while the log is refilled from the archive."""
+        """Stop leading until `on_resumed`, while missing records are copied from the archive."""
         self.is_suspended = True
         if self.role is not Role.LEADER:
             return ()
@@ -269,7 +272,8 @@ class PartitionMachine:
         return self.on_brokers(self._brokers, now_ms)
 
     def on_offline(self, code: ErrorCode = ErrorCode.KAFKA_STORAGE_ERROR) -> Sequence[Effect]:
-        """Go offline for good and fail all waiting requests, after a log failure or a removal."""
+        """Go offline for good, because the log failed or the replica was removed from this broker.
+        All waiting requests fail with `code`."""
         effects: list[Effect] = []
         self._fail_all(effects, code)
         self.role = Role.OFFLINE
@@ -298,9 +302,10 @@ class PartitionMachine:
         return effects
 
     def on_begun_at(self, offset: int, now_ms: int) -> Sequence[Effect]:
-        """Move an empty log's end offset and high watermark to `offset`, on a mirror's leader.
+        """Start the leader's empty log at `offset`, to match the partition that it mirrors.
 
-        This is safe because there are no records to replicate. All followers must subscribe again.
+        The high watermark moves to `offset` at once, since there are no records to replicate. All
+        followers must subscribe again.
         """
         self.log_end_offset = self.counted_end = offset
         self.high_watermark = self.epoch_start_offset = offset
@@ -310,10 +315,10 @@ class PartitionMachine:
         return (HighWatermarkMoved(offset),)
 
     def on_unwritten_dropped(self) -> Sequence[Effect]:
-        """Fail the requests that wait for batches above `log_end_offset`, whose write failed.
+        """Handle a failed write: fail the requests that wait for batches above `log_end_offset`.
 
-        All followers must subscribe again, because they may have received some of those batches
-        from an earlier leader.
+        The log has dropped those batches. A follower may have some of them from an earlier leader,
+        so all followers must subscribe again to compare their logs with this one.
         """
         end = self.log_end_offset
         self.epoch_start_offset = min(self.epoch_start_offset, end)
@@ -325,7 +330,8 @@ class PartitionMachine:
     def on_placeholder_sent(self, base_offset: int, end_offset: int) -> Sequence[Effect]:
         """Fail the requests that wait for records in or after a damaged range of the log.
 
-        A follower received a placeholder for the range, and will acknowledge records that it lacks.
+        The leader has sent a follower a placeholder instead of the damaged records. That follower's
+        acknowledgements therefore do not prove that the records are replicated.
         """
         if end_offset <= self.high_watermark:
             return ()
@@ -349,7 +355,8 @@ class PartitionMachine:
         self.low_watermark.saved = min(self.low_watermark.saved, log_start_offset)
 
     def on_log_start_saved(self, log_start_offset: int) -> Sequence[Effect]:
-        """Record this broker's saved log start offset, which may complete DeleteRecords."""
+        """Record the log start offset that this broker has saved to disk. Waiting DeleteRecords
+        requests may then complete."""
         self.low_watermark.saved = log_start_offset
         effects: list[Effect] = []
         self._release_deletions(effects)
@@ -372,7 +379,8 @@ class PartitionMachine:
     def on_subscribed(
         self, replica: int, broker_epoch: int, log_end_offset: int | None, now_ms: int
     ) -> Sequence[Effect]:
-        """Set a subscribing follower's log end offset, even if it has fallen (SAFETY rule 10).
+        """Record a follower's new subscription. `log_end_offset` replaces the follower's previous
+        offset, even if the previous one was higher (SAFETY rule 10).
 
         If `log_end_offset` is None, the offset stays unknown until `on_progress`.
         """
@@ -405,7 +413,7 @@ class PartitionMachine:
         return effects
 
     def on_follower_log_start(self, replica: int, log_start_offset: int) -> Sequence[Effect]:
-        """Record the log start offset that a subscribed follower has saved."""
+        """Record the log start offset that a subscribed follower has saved to disk."""
         follower = self.followers.get(replica)
         effects: list[Effect] = []
         if follower is not None and follower.broker_epoch is not None:
@@ -414,7 +422,8 @@ class PartitionMachine:
         return effects
 
     def on_full_follower(self, replica: int, log_start_offset: int) -> Sequence[Effect]:
-        """Record the saved log start offset of a follower whose disk is full."""
+        """Record the log start offset of a follower whose disk is full. DeleteRecords waits for
+        this follower too, although it receives no data."""
         follower = self.followers[replica]
         follower.log_start_offset = log_start_offset
         follower.silent = False
@@ -423,7 +432,7 @@ class PartitionMachine:
         return effects
 
     def on_arrived(self, replica: int) -> None:
-        """Record that a follower moves from the catch-up stream to the in-sync stream."""
+        """Record that a follower has nearly caught up, and is leaving the catch-up stream."""
         follower = self.followers.get(replica)
         if follower is not None:
             follower.arrived = True
@@ -447,13 +456,14 @@ class PartitionMachine:
             follower.disk = delay
 
     def on_silent(self, replicas: frozenset[int]) -> None:
-        """Mark followers without a working stream, so that `on_tick` removes them from the ISR."""
+        """Mark `replicas` as unresponsive, so that `on_tick` proposes an ISR without them.
+        Followers that are still subscribed are skipped."""
         for replica, follower in self.followers.items():
             if replica in replicas and follower.broker_epoch is None:  # else it is subscribed
                 follower.silent = True
 
     def on_unreachable(self, replicas: frozenset[int]) -> None:
-        """Replace the set of brokers from which this broker cannot replicate."""
+        """Record which brokers do not respond when this broker connects to them as a follower."""
         self._unreachable = replicas
 
     def on_tick(self, now_ms: int) -> Sequence[Effect]:
@@ -467,7 +477,8 @@ class PartitionMachine:
     # ---- the controller's responses
 
     def on_accepted(self, change: IsrChange, view: PartitionView, now_ms: int) -> Sequence[Effect]:
-        """Settle a change that the controller accepted. Call `on_metadata` with `view` first."""
+        """Clear the pending ISR change, which the controller accepted. The caller must first pass
+        the resulting metadata, `view`, to `on_metadata`."""
         effects: list[Effect] = []
         if self.pending_change is change and view.partition_epoch == self.partition_epoch:
             # The change was a no-op, so the partition epoch is the same.
@@ -492,8 +503,9 @@ class PartitionMachine:
 
         Returns the waiter's id, or None if the offset is already reached.
 
-        Raises NOT_LEADER_OR_FOLLOWER if `leader_epoch` is over, even if this broker leads again
-        (SAFETY rule 8). Raises NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR is too small to commit.
+        Raises NOT_LEADER_OR_FOLLOWER if `leader_epoch` has ended, even if this broker leads in a
+        later epoch (SAFETY rule 8). Raises NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR is too small
+        to commit.
         """
         self._check_epoch(leader_epoch)
         if self.high_watermark >= next_offset:
@@ -590,7 +602,8 @@ class PartitionMachine:
     def _end_of_joining(self, now_ms: int) -> int:
         """The lowest log end offset of the leader and the followers about to join the ISR.
 
-        The high watermark waits for these followers, or they would never reach it under load.
+        The high watermark waits for these followers too. They must reach it to join, and under load
+        it would otherwise always stay ahead of them.
         """
         lowest = self.counted_end
         for replica, follower in self.followers.items():

@@ -13,7 +13,8 @@ WAIT_MS: Final = 10_000
 class Outcome(Enum):
     OPEN = "open"
     DISPUTED = "disputed"
-    """A follower outside the ELR has a longer log than the leader."""
+    """A follower that is not an eligible leader replica has a longer log than the leader. The
+    leader serves nobody until an eligible one subscribes."""
     PASSED = "passed"
     FAILED = "failed"
 
@@ -23,8 +24,9 @@ class Probation:
     """Keeps a leader elected after a crash from serving until its log is shown to be complete.
 
     A replica stays eligible for election after a process crash, because the page cache keeps its
-    records. But a crash leaves no record of where the log ended, so a shortened file or an old disk
-    snapshot looks complete. A leader with such a log would make healthy followers truncate.
+    records. But after a crash the broker does not know where the log should end, so a shortened
+    file or an old disk snapshot looks complete. A leader with such a log would make healthy
+    followers truncate.
 
     The other eligible leader replicas are the *witnesses*: each of them has all committed records.
     The first witness that subscribes decides (SAFETY.md, rule 2):
@@ -32,14 +34,17 @@ class Probation:
         its log is no longer than the leader's    the leader lacks nothing, and serves
         its log is longer                         the leader resigns, and a witness is elected
 
-    A leader that resigns keeps its log, since the records that it lacks may be uncommitted.
+    A leader that resigns keeps its log. The log may be intact, since the witness's extra records
+    may be uncommitted.
 
-    Until a witness subscribes, consumers and other followers wait, for WAIT_MS at most. The wait
-    has no limit if one of those followers has a longer log, since it would truncate records that
-    may be committed. Writes with acks=all fail anyway, because a partition has eligible leader
-    replicas only while its ISR is too small.
+    Until a witness subscribes, consumers and other followers wait, normally for WAIT_MS at most. If
+    one of those followers has a longer log than the leader, the wait has no limit: serving that
+    follower would make it truncate records that may be committed. The wait costs acks=all producers
+    nothing. Their writes already fail, because a partition has eligible leader replicas only while
+    its ISR is too small.
 
-    A probation covers one leader epoch. A new outcome calls `changed(outcome, follower_id)`.
+    A probation covers one leader epoch. It calls `changed(outcome, follower_id)` when its outcome
+    changes.
     """
 
     leader_epoch: int
@@ -55,7 +60,8 @@ class Probation:
         return self.outcome is Outcome.PASSED
 
     def on_follower(self, follower_id: int, now_ms: int, *, is_longer: bool) -> None:
-        """Handle a follower's SUBSCRIBE. `is_longer` means that its log exceeds the leader's."""
+        """Update the outcome when a follower subscribes. `is_longer` means that the follower's log
+        is longer than the leader's was at its election."""
         before = self.outcome
         if before in (Outcome.PASSED, Outcome.FAILED):
             return

@@ -39,17 +39,18 @@ class FollowerProgress:
     """The broker epoch with which the follower subscribed. None while unsubscribed."""
     last_caught_up_ms: int | None = None
     mark: tuple[int, int] | None = None
-    """(offset, time): the leader's log end offset at an earlier time. Under load a follower never
-    reaches the current log end, so reaching this offset counts as having been caught up at that
-    time. None while the follower is fully caught up or unsubscribed."""
+    """(the leader's log end offset, the time when it was noted). Once the follower reaches the
+    offset, it counts as caught up as of that time. This is needed because under load a follower
+    never reaches the current log end. None while the follower is fully caught up or
+    unsubscribed."""
     cannot_append: bool = False
     silent: bool = False
     """True from when the follower stops responding until it subscribes again."""
     log_start_offset: int | None = None
-    """The log start offset that the follower has saved. None until reported."""
+    """The log start offset that the follower has saved to disk. None until reported."""
     arrived: bool = False
-    """Whether the follower came from the catch-up stream. If it is throttled, it may then lag
-    further before it is moved back there."""
+    """Whether the follower has returned from the catch-up stream to the in-sync stream. A throttled
+    follower that has returned may lag more before it is sent back (see THROTTLED_NEAR_BYTES)."""
     asked: tuple[int, int] = (-1, -1)
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
     disk: DiskDelay = NO_DELAY
@@ -61,7 +62,7 @@ class FollowerProgress:
         self.mark = (leader_end, now_ms)
 
     def forget_position(self) -> None:
-        """Forget a disconnected or restarted follower's offsets, but not when it last caught up."""
+        """Forget the offsets of a disconnected or restarted follower. Keep `last_caught_up_ms`."""
         self.log_end_offset = None
         self.log_start_offset = None
         self.broker_epoch = None
@@ -80,7 +81,7 @@ class FollowerProgress:
             self.mark = (leader_end, now_ms)
 
     def leader_appended(self, leader_end: int, now_ms: int) -> None:
-        """If the follower was caught up until this append, measure its lag from now."""
+        """Note an append on the leader. A follower that was caught up starts to lag at `now_ms`."""
         if self.mark is None and self.log_end_offset is not None:
             self.last_caught_up_ms = now_ms
             self.mark = (leader_end, now_ms)
@@ -95,6 +96,6 @@ class FollowerProgress:
         return caught_up_ms is not None and now_ms - caught_up_ms <= replica_lag_ms_max
 
     def eligible(self, broker: BrokerView | None) -> bool:
-        """Whether the broker is active and has not restarted since it subscribed (KIP-841,
-        KIP-903)."""
+        """Whether the follower's broker may join the ISR: it is not fenced or shutting down, and
+        has not restarted since it subscribed (KIP-841, KIP-903)."""
         return broker is not None and broker.eligible and broker.broker_epoch == self.broker_epoch

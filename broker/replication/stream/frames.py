@@ -44,15 +44,16 @@ DELAY_BODY = struct.Struct(">II")
 CODE_BODY = struct.Struct(">h")
 SUBSCRIBED_BODY = struct.Struct(">Iqq")
 LEADER_LOG = struct.Struct(">qq??")
-"""Follows SUBSCRIBED_BODY if compaction has removed tombstones or markers (metadata.version 28)."""
+"""The leader's compaction state (LeaderLog), an optional suffix of SUBSCRIBED_BODY. Sent only if
+compaction has removed tombstones or transaction markers, and from metadata.version 28 on."""
 COMPACTED_BODY = struct.Struct(">qq")
 LIMITS_BODY = struct.Struct(">qqqq")
 DIVERGING_BODY = struct.Struct(">iq")
 STATE_BODY = struct.Struct(">qq")
 DAMAGED_BODY = struct.Struct(">qqi")
 DATA_PREFIX = struct.Struct(">qqq")
-"""The follower's expected log end offset, then the leader's high watermark and log start offset.
-Whole record batches follow."""
+"""The start of a DATA frame's body: the offset at which the follower must append, then the leader's
+high watermark and log start offset. Whole record batches follow."""
 
 _ACKNOWLEDGEMENT = struct.Struct(HEADER.format + OFFSET_BODY.format[1:])
 _DATA_HEADER = struct.Struct(HEADER.format + DATA_PREFIX.format[1:])
@@ -74,7 +75,8 @@ class Subscribe:
     log_start_offset: int
     """The follower's log start offset as saved on disk."""
     disk: DiskDelay = NO_DELAY
-    """How long the follower's disk writes take. Sent only if non-zero (metadata.version 27)."""
+    """How long the follower's disk writes take. Sent only if non-zero, and from metadata.version 27
+    on."""
 
 
 def frame(kind: int, number: int, body: bytes = b"") -> bytes:
@@ -131,7 +133,8 @@ def unpack(layout: struct.Struct, body: Buffer) -> tuple[Any, ...]:
 
 
 def iter_frames(message: Buffer) -> Iterator[tuple[int, int, memoryview]]:
-    """Yield (kind, number, body) for each frame. Bodies are views into `message`.
+    """Yield (kind, subscription or request number, body) for each frame. Bodies are views into
+    `message`.
 
     Raises DecodeError if a header or a body is incomplete.
     """

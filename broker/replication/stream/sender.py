@@ -18,8 +18,8 @@ _EARLY_MS = 2
 class Sender:
     """Writes a session's messages to its stream, in order.
 
-    `flush` writes to the stream itself, since waking a task costs more than a small write. If the
-    write would block, the `run` task takes it over, and no new message is built until it is done.
+    `flush` writes directly, since waking a task costs more than a small write. If the write would
+    block, the `run` task completes the write, and no new message is built until then.
     """
 
     __slots__ = ("_is_due", "_loop", "_next_message", "_stream", "_unsent")
@@ -30,11 +30,11 @@ class Sender:
         self._loop = asyncio.get_running_loop()
         self._is_due = False
         self._unsent: asyncio.Future[Sequence[Buffer]] | None = None
-        """Passes `run` a message whose write would block. `flush` writes only while this future is
-        pending."""
+        """The future through which `flush` hands `run` a message whose write would block. While
+        `run` writes that message, the future is done and `flush` sends nothing."""
 
     def wake(self) -> None:
-        """Send at the end of this event loop turn, so that more data can join."""
+        """Schedule a send for the end of this event loop turn, so that more data can be batched."""
         if not self._is_due:
             self._is_due = True
             self._loop.call_soon(self._flush_if_due)
@@ -67,6 +67,7 @@ class Sender:
 
 
 async def next_tick(period_ms: int) -> None:
-    """Sleep until a multiple of the period, so that the ticks of all streams share one wake-up."""
+    """Sleep until the clock reaches the next multiple of `period_ms`, so that all streams wake up
+    together."""
     now_ms = asyncio.get_running_loop().time() * 1000
     await asyncio.sleep((period_ms - (now_ms + _EARLY_MS) % period_ms + _EARLY_MS) / 1000)

@@ -20,7 +20,7 @@ METHOD = "Stream"
 PATH = f"/{SERVICE}/{METHOD}"
 PROTOCOL_VERSION = 2
 MESSAGE_MARGIN_BYTES = 4 * 1024 * 1024
-"""How far a message may exceed the largest allowed batch."""
+"""The size limit of a stream message is the largest allowed batch plus this margin."""
 
 
 class ReplicaStream(Protocol):

@@ -1,8 +1,8 @@
 """Finds where a follower's log diverges from the leader's (KIP-101, KIP-279). No I/O.
 
-Two logs that both end epoch E at offset N agree below N, because only one leader writes in an epoch
-(SAFETY rule 1). Logs are therefore compared by their ascending (leader epoch, start offset)
-entries, never by high watermark.
+If leader epoch E ends at offset N in two logs, the logs are identical below N, because only one
+leader writes in an epoch (SAFETY rule 1). Logs are therefore compared by their ascending (leader
+epoch, start offset) entries, never by high watermark.
 """
 
 from __future__ import annotations
@@ -44,7 +44,8 @@ Verdict: TypeAlias = Matched | Diverging | ResetTo
 def end_offset_for(
     entries: Sequence[EpochEntry], leader_epoch: int, log_end_offset: int
 ) -> EpochEntry | None:
-    """Return the newest epoch up to `leader_epoch`, if any, and its exclusive end offset."""
+    """Return (epoch, exclusive end offset) for the log's newest epoch that is at most
+    `leader_epoch`, or None if there is no such epoch."""
     end = log_end_offset
     for epoch, start in reversed(entries):
         if epoch <= leader_epoch:
