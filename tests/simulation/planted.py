@@ -147,6 +147,7 @@ PLANTED = (
         patches.sequences_outlive_a_truncation,
         seeds=20,
         settings=lean(cut_between_two=3, cut_off=3, pause_of_a_broker=2, slow_link=2),
+        known_seed=3,
     ),
     Planted(
         "reads to the log end",
@@ -173,6 +174,7 @@ PLANTED = (
             slow_link=1,
             crash=1,
         ),
+        known_seed=1,
     ),
     Planted(
         "high watermark below min ISR",
@@ -233,6 +235,7 @@ PLANTED = (
             slow_link=1,
             disk_full=1,
         ),
+        known_seed=5,
     ),
     Planted(
         "joins below the epoch start",
@@ -249,6 +252,7 @@ PLANTED = (
             crash=1,
             power_cut=1,
         ),
+        known_seed=12,
     ),
     Planted(
         "joins below the high watermark",
@@ -256,6 +260,7 @@ PLANTED = (
         patches.joins_below_the_high_watermark,
         seeds=20,
         settings=lean(power_cut=3, slow_link=2, cut_between_two=2),
+        known_seed=14,
     ),
     Planted(
         "time-out settles a change",
