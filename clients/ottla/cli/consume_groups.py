@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ottla.cli.consume_session import Session, new_consumer, polls
 from ottla.cli.output import flush, note
-
-if TYPE_CHECKING:
-    pass
 
 
 def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_end: bool) -> None:
