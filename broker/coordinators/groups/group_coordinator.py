@@ -440,7 +440,7 @@ class GroupCoordinator:
         def forget(machine: GroupMachine, turn: Turn[Record]) -> None:
             unknown = {
                 topic_id: topic
-                for topic, topic_id in machine.stored_topics()
+                for topic, topic_id in paced(machine.stored_topics())
                 if topic_id != NIL_UUID and not self._may_be_used(topic_id)
             }
             self._unknown_topic_ids.update(unknown)

@@ -70,7 +70,7 @@ class OffsetStore:
             (topic, committed.topic_id)
             for topics in self._groups.values()
             for topic, partitions in topics.items()
-            for committed in partitions.values()
+            for committed in paced(partitions.values())
         }
 
 
@@ -153,7 +153,7 @@ def forget_topics(
     for topic_id, topic in deleted.items():  # a name may have been deleted more than once
         ids.setdefault(topic, {NIL_UUID} if just_now else set()).add(topic_id)
     for topic, topic_ids in ids.items():
-        pause(store.count)  # the search for a topic visits every group
+        pause(1 + store.count)  # the search for a topic visits every group
         is_gone: dict[tuple[str, int], bool] = {}
         offsets = chain(store.of_topic(topic), pending.of_topic(topic))
         for group_id, partition, committed in paced(offsets):

@@ -38,6 +38,7 @@ def assign_mixed(
     owners = {partition: member_id for member_id, its in kept.items() for partition in paced(its)}
 
     def urgency(topic_id: Uuid) -> tuple[float, int, int, int]:
+        pause()
         count = len(subscribers[topic_id])
         high, low = (int.from_bytes(half, signed=True) for half in (topic_id[:8], topic_id[8:]))
         return -partition_counts.get(topic_id, 0) / count, count, high, low

@@ -1,7 +1,15 @@
-"""The work of a frequent request does not grow with other groups and members."""
+"""The work of a frequent request, or between two pauses, does not grow with the cluster."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from itertools import pairwise
+from unittest import mock
+
+from broker.coordinators.groups.consumer.mixed_subscriptions import assign_mixed
+from broker.coordinators.groups.offsets import OffsetStore
+from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
+from ottla.core.slicing import Work
 from tests.support.coordinators.group_driver import GroupDriver, offset
 from tests.support.coordinators.streams_driver import StreamsDriver
 from tests.support.steps import Steps
@@ -33,3 +41,33 @@ def test_a_streams_heartbeat_does_not_rebuild_the_table_of_endpoints() -> None:
         return steps.count
 
     assert measure(25) < measure(2) + 40
+
+
+def most_steps_between_pauses(function: Callable[[], object]) -> int:
+    counts, steps = [0], Steps()
+
+    def note(*_: object) -> None:
+        counts.append(steps.count)
+
+    def counted() -> None:
+        with steps:
+            function()
+
+    with mock.patch.object(Work, "step", note):
+        work = Work(counted)
+        work.advance()
+        work.result()
+    return max(after - before for before, after in pairwise([*counts, steps.count]))
+
+
+def test_the_search_for_topics_with_offsets_pauses() -> None:
+    store = OffsetStore()
+    for index in range(1_000):
+        store.replay(OffsetRecord("g", "t", index, CommittedOffset(1, -1, "", 0)))
+    assert most_steps_between_pauses(store.topic_ids) < 200
+
+
+def test_the_assignor_of_mixed_subscriptions_pauses_while_it_ranks_topics() -> None:
+    counts = {number.to_bytes(16): 1 for number in range(1_000)}
+    topics = {"a": frozenset(counts)}
+    assert most_steps_between_pauses(lambda: assign_mixed(topics, counts, {"a": []})) < 200
