@@ -42,8 +42,9 @@ logger = logging.getLogger(__name__)
 OPEN_WAIT_MS_MAX = 1_000
 
 COORDINATOR_ROLL_BYTES: Final = 2 << 20
-"""The segment size of coordinator logs. Small segments shorten a failover, because a new
-coordinator reads the whole log and the active segment is never compacted."""
+"""The segment size of compacted internal topics, such as `__consumer_offsets`. Small segments
+shorten a failover, because a new coordinator reads the whole log and the active segment is never
+compacted."""
 
 REPLICAS_PER_FREEZE: Final = 100
 """`gc.freeze` runs after this many new replicas, to keep garbage collections short."""
@@ -51,8 +52,8 @@ UPDATES_PER_REMOVAL: Final = 10
 """Removing a replica is slow, so it counts as this many updates in `updates_per_turn_max`."""
 NOTES_PER_STEP: Final = 2_000
 NOTES_PER_CONFIGURING: Final = 5
-"""The cost of applying topic settings to a partition, if queueing a partition costs 1. `on_delta`
-yields to the event loop whenever the cost reaches NOTES_PER_STEP."""
+"""`on_delta` yields to the event loop after it has queued NOTES_PER_STEP partitions for an update.
+Applying topic settings to one partition counts as queueing this many."""
 
 
 class AssignedPartitions:
@@ -87,8 +88,8 @@ class AssignedPartitions:
         self.opened = asyncio.Event()
         """Set once this broker is registered and has opened its logs, so that it can lead."""
         self.must_wait: Callable[[Replica, PartitionMetadata], bool] = lambda *_: False
-        """Called before a replica applies metadata. If it returns True, the replica serves no
-        requests until `resume`."""
+        """Called before a replica applies metadata. If it returns True, the replica is *suspended*:
+        it serves no requests until `resume`."""
         self._logs = log_manager
         self._metadata = metadata
         self._controller = controller
@@ -100,7 +101,7 @@ class AssignedPartitions:
         self._changed: dict[PartitionKey, None] = {}
         """Partitions whose changed metadata is not applied yet."""
         self._with_old_brokers: dict[PartitionKey, None] = {}
-        """Partitions that have not seen the latest `_brokers` yet."""
+        """Partitions that have not applied the latest change of a broker's epoch or state."""
         self._is_behind = asyncio.Event()
         self._is_settled = asyncio.Event()
         self._is_settled.set()
@@ -427,7 +428,7 @@ class AssignedPartitions:
         """Close a log that this broker does not serve any more.
 
         Delete its files only if the partition was reassigned to other brokers, or the topic is
-        permanently deleted (SAFETY rule 24).
+        deleted and `ottla topic undelete` cannot restore it (SAFETY rule 24).
         """
         state = self._metadata.state
         fate = fate_of(state, self._settings.node_id, *key)

@@ -7,13 +7,15 @@ that has not reported counts as offset 0. The leader sends the lowest offset to 
 they keep every deletion above it. A replica can also ask the others to compact up to an offset,
 whatever their dirty ratio.
 
-**The time limit.** Replicas stop waiting `wait_ms_max` after a deletion has expired, and remove it.
-They wait longer only if the removal would force a follower that is copying the log to start over.
+**The time limit.** Once a deletion has been expired for `wait_ms_max` (the setting
+ottla.compaction.replica.wait.max.ms), replicas stop waiting and remove it. They wait longer only if
+the removal would force a follower that is copying the log to start over.
 
 **Outdated logs.** Consistency does not depend on the waiting, because a follower that may have
 missed a deletion copies the whole log again:
 
-- When a follower subscribes, the leader reports below which offset it has removed deletions.
+- When a follower *subscribes* (starts to replicate), the leader reports below which offset it has
+  removed deletions.
 - If the follower's log ends below that offset, the log is *outdated*. The exception is an
   unfinished copy that began after the leader's last removal.
 - An outdated replica cannot join the ISR, since its log ends below the high watermark.
@@ -55,7 +57,7 @@ class Report(NamedTuple):
 
 
 class LeaderLog(NamedTuple):
-    """The compaction state of the leader's log, sent to a follower that subscribes."""
+    """Which tombstones and markers the leader has removed. Sent to a follower that subscribes."""
 
     removed_offset: int = 0
     removed_version: int = 0
@@ -73,7 +75,8 @@ class LeaderLog(NamedTuple):
 def is_outdated(log_end_offset: int, own: Removed, source: Removed) -> bool:
     """Whether a follower may have missed a tombstone or marker that the leader has removed.
 
-    `log_end_offset` and `own` describe the follower's non-empty log, `source` the leader's log.
+    `log_end_offset` is the end of the follower's log, which must not be empty. `own` describes what
+    compaction has removed from that log, and `source` what it has removed from the leader's.
     """
     return log_end_offset < source.end_offset and own != source
 
@@ -186,7 +189,7 @@ class ReplicaCompaction:
         return self._awaited if self._machine.is_leader else ()
 
     def describe(self, log: Log, follower_id: int, position: int) -> LeaderLog | None:
-        """Return the leader's compaction state for a follower that subscribes at `position`.
+        """Describe the leader's `log` for a follower that replicates from offset `position`.
 
         Return None if the follower cannot have missed a removed tombstone or marker.
         """

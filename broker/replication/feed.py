@@ -1,4 +1,8 @@
-"""Supplies the batches that a partition's leader sends to its followers."""
+"""Supplies the batches that a partition's leader sends to its followers.
+
+Followers do not fetch. A follower *subscribes* to a partition, and the leader then pushes batches
+to it over a *stream*: a connection that many partitions share.
+"""
 
 from __future__ import annotations
 
@@ -133,7 +137,7 @@ class ReplicaFeed:
     def find(
         self, log: Log, position: int, bytes_max: int
     ) -> tuple[list[Buffer], int] | LogSlice | None:
-        """Find whole batches from `position` on. Return None if none is written yet.
+        """Find whole batches from offset `position` on. Return None if none is written yet.
 
         Batches in memory are returned with their end offset, others as a slice of the log. Raises
         OFFSET_OUT_OF_RANGE if retention has deleted `position`, or KAFKA_STORAGE_ERROR.

@@ -1,8 +1,8 @@
 """Syncs logs and saves log start offsets in batches, off the event loop.
 
-A partition requests a sync when `flush.messages` records are unsynced. All its requests that arrive
-during a sync are served by one further sync. Producers wait for the sync only if `flush.messages=1`
-(SAFETY rule 9).
+A partition requests a sync when `flush.messages` records are unsynced. If it requests more syncs
+while one is running, a single further sync serves them all. Producers wait for the sync only if
+`flush.messages=1` (SAFETY rule 9).
 """
 
 from __future__ import annotations

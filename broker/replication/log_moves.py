@@ -69,8 +69,9 @@ class LogMoves:
     def request(self, topic: str, index: int, key: PartitionKey | None, path: str) -> None:
         """Queue a replica's move to the log directory `path`.
 
-        If the replica is already in `path`, cancel any pending move. If this broker has no such
-        replica yet, remember to create it in `path`, and raise REPLICA_NOT_AVAILABLE. Also raises
+        `key` identifies the partition by topic id, or is None if the topic is unknown. If the
+        replica is already in `path`, cancel any pending move. If this broker has no such replica
+        yet, remember to create it in `path`, and raise REPLICA_NOT_AVAILABLE. Also raises
         LOG_DIR_NOT_FOUND, or KAFKA_STORAGE_ERROR if the directory or the replica is offline.
         """
         directory = next((one for one in self._logs.directories if one.path == path), None)
@@ -196,7 +197,7 @@ class LogMoves:
         logger.info("%s-%d is now in %s", partition.topic, partition.index, directory.path)
 
     async def _copy(self, log: Log, copy: Log, check: Callable[[], None]) -> None:
-        """Copy up to the log's end, as fast as the throttle allows."""
+        """Append the rest of `log` to `copy`, at the rate allowed for log directory moves."""
 
         def find() -> LogSlice | None:
             check()

@@ -69,8 +69,8 @@ REFUSALS = frozenset({ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTE
 stays pending, until a retry or newer metadata settles it."""
 TICK_MS_MAX = 1_000
 TICK_PARTITIONS_MIN = 500
-"""The periodic check for lagging followers and damaged logs visits the partitions in turns. Each
-turn covers at least this many."""
+"""The periodic check for lagging followers and damaged logs splits the partitions into groups of at
+least this size, and checks one group per timer tick."""
 ROUND_MS_MAX = 10_000
 """The longest time between two checks of a partition for lagging followers. If a third of
 replica.lag.time.max.ms is shorter, that is the limit."""
@@ -111,8 +111,9 @@ async def settle(
 class ReplicaManager:
     """Owns this broker's replicas and runs the tasks of replication.
 
-    It sends ISR changes to the controller, opens streams to leaders and takes failed log
-    directories out of service. assigned_partitions.py decides which replicas exist.
+    It sends ISR changes to the controller, opens replication connections (*streams*) to leaders and
+    takes failed log directories out of service. assigned_partitions.py decides which replicas
+    exist.
 
     `tls` returns the context for a connection to another broker, or None for plaintext. The event
     `replicas_changed` is set when the result of `replica_states` may have changed.
@@ -271,7 +272,8 @@ class ReplicaManager:
                 listener(partition.leadership(True))
 
     def use_archive(self, tier: RemoteTier) -> None:
-        """Enable tiered reads, and retain records until archived. Call this before `run`."""
+        """Let tiered topics read from tiered storage, and keep their local records until they are
+        uploaded. Call this before `run`."""
         self.remote_tier, self._no_tier = tier, None
         self._logs.set_holds(tier.hold)
 
@@ -284,10 +286,10 @@ class ReplicaManager:
         self._assigned.resume(replica)
 
     def maybe_replace_log(self, partition: Replica) -> None:
-        """Set a damaged log aside and replicate it again, if another in-sync replica can lead.
+        """Replace a damaged log with a new copy, if another in-sync replica can lead.
 
-        If the other replica fails before it becomes leader, this broker keeps using the damaged
-        log.
+        The damaged log's folder is renamed, not deleted. If the other replica fails before it
+        becomes leader, this broker keeps using the damaged log.
         """
         state, key = self._metadata.state, (partition.topic_id, partition.index)
         info = state.partition(*key)

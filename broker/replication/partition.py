@@ -39,7 +39,7 @@ class Partition(Replica):
 
     @property
     def start_offset(self) -> int:
-        """The log start offset that clients see. For a tiered topic it may be in the archive.
+        """The log start offset that clients see. It may lie in the archive (tiered storage).
 
         Until the archive's first offset is known, the result may be too low. It is never too high,
         because consumers would then skip records.
@@ -52,9 +52,10 @@ class Partition(Replica):
 
     @property
     def skipped_offsets(self) -> int:
-        """A bit mask of the offsets that consumer lag omits: markers and aborted records.
+        """The offsets of transaction markers and aborted records, which consumer lag omits.
 
-        It covers the last EXACT_OFFSETS offsets below the high watermark (ottla/core/lag.py).
+        The result is a bit mask of the last EXACT_OFFSETS offsets below the high watermark
+        (ottla/core/lag.py). The highest bit is the newest offset.
         """
         return self.usable_log.skipped.before(self.high_watermark)
 
@@ -75,7 +76,8 @@ class Partition(Replica):
     def epoch_start_offset(self) -> int:
         """The offset at which the current leader epoch begins.
 
-        Until the high watermark reaches this offset, it may be lower than the previous leader's.
+        Until the high watermark reaches this offset, the previous leader may have shown clients a
+        higher high watermark than this leader has.
         """
         return self.machine.epoch_start_offset
 
@@ -95,6 +97,9 @@ class Partition(Replica):
 
         The base offset and the leader epoch are written into `batch` itself. The caller may reuse
         the buffer afterwards, except for a SingleUseBuffer, which the log may keep without copying.
+
+        `internal` marks a batch that the broker itself built, which is exempt from the topic's
+        rules for client records. Pass `prepared` if the batch is already validated.
 
         Raises NOT_LEADER_OR_FOLLOWER (also for a stale `expected_leader_epoch`),
         NOT_ENOUGH_REPLICAS for acks=all, or the errors of `Log.append_as_leader`.
@@ -186,10 +191,10 @@ class Partition(Replica):
         return appended
 
     def write_missed_markers(self) -> None:
-        """After an undeletion, append markers for transactions that ended while the topic was gone.
+        """Append the markers of transactions that ended while the topic was deleted.
 
-        This must precede any other append. If a failover loses a marker, the next leader writes it
-        again. Raises the errors of `append`.
+        After `ottla topic undelete` has restored the topic, this must precede any other append. If
+        a failover loses a marker, the next leader writes it again. Raises the errors of `append`.
         """
         waiting, self.missed_markers = self.missed_markers, ()
         self._appended_markers = waiting or self._appended_markers
@@ -252,9 +257,9 @@ class Partition(Replica):
     ) -> LogSlice | None:
         """Return whole batches from `offset` to the high watermark, or None if there are none.
 
-        `committed_only` stops at the last stable offset. `to_log_end` reads beyond the high
-        watermark, for a coordinator that loads its state. `may_follow` allows reading from a
-        follower (KIP-392).
+        `committed_only` stops at the last stable offset. `at_least_one` returns the first batch
+        even if it exceeds `max_bytes`. `to_log_end` reads beyond the high watermark, for a
+        coordinator that loads its state. `may_follow` allows reading from a follower (KIP-392).
 
         Raises OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR. If the data must
         first be downloaded or repaired, raises NotDownloaded and wakes waiting fetches when they

@@ -43,8 +43,8 @@ class RemoteEnds:
 
     A group coordinator needs them for its lag metrics. After each metrics scrape, the cache queries
     the leaders of the partitions that the scrape looked up. Values are therefore one scrape old. If
-    a leader does not respond, the cache keeps the old values. It drops them if the partition has no
-    leader.
+    a leader does not respond, the cache keeps the old values. If a partition has no leader, its
+    values are dropped.
     """
 
     def __init__(

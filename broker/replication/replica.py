@@ -61,7 +61,7 @@ class PartitionHost(Protocol):
 
     def disk_delay(self, partition: Replica) -> DiskDelay: ...
     def watch_disks(self, partition: Replica) -> None:
-        """Schedule an early ISR check, because a replica has a slow disk."""
+        """Check the partition's ISR within half a second, because a replica has a slow disk."""
         ...
 
     def save_log_start(self, partition: Replica) -> None: ...
@@ -70,7 +70,8 @@ class PartitionHost(Protocol):
         ...
 
     def damage_changed(self, partition: Replica) -> None:
-        """Notify broker/repair that damage was found or repaired, or that `resent_batch` is set."""
+        """Notify broker/repair that damage in the log was found or repaired, or that a producer has
+        resent a batch whose stored copy is damaged."""
         ...
 
     @property
@@ -79,7 +80,10 @@ class PartitionHost(Protocol):
         ...
 
     def log_diverged(self, partition: Replica) -> None:
-        """Take the replica offline to rename its folder and copy the log anew (SAFETY rule 22)."""
+        """Take a follower offline because its log cannot be continued from the leader's.
+
+        Its folder is kept under a new name, and the leader's log is copied (SAFETY rule 22).
+        """
         ...
 
 
@@ -133,23 +137,24 @@ class Replica:
         self.topic_id = topic_id
         self.index = index
         self.internal = internal
-        """True for internal topics, which are replicated first."""
+        """True for internal topics, whose batches have priority when sent to followers."""
         self.log = log
         self.traffic = TopicTraffic() if traffic is None else traffic
         """Counters shared by all partitions of the topic."""
         self.machine = machine
         self.metadata: PartitionMetadata | None = None
         self.refilled_epoch: int | None = None
-        """The last leader epoch in which this leader lacked archived records, and began to copy
-        them back from the archive."""
+        """The last leader epoch in which this leader found records in tiered storage that its own
+        log lacked, and began to copy them back."""
         self.probation: Probation | None = None
         """Set if this replica was elected after a crash. It keeps the replica from serving until
         its log is checked for lost records (state/probation.py)."""
         self.missed_markers: tuple[MissedMarker, ...] = ()
-        """Markers that an undeleted topic still lacks, because their transactions ended while the
-        topic was deleted."""
+        """Commit and abort markers to append after `ottla topic undelete` has restored the topic.
+        Their transactions ended while the topic was deleted."""
         self.missed_end = 0
-        """The log end offset after this broker last appended one of `missed_markers`."""
+        """The log end offset after this broker last appended one of `missed_markers`. Those markers
+        are committed once the high watermark reaches this offset."""
         self._appended_markers: tuple[MissedMarker, ...] = ()
         self.is_unmatched = False
         """True if this replica has not been in sync since an election that may have lost records.
@@ -253,7 +258,7 @@ class Replica:
 
     @property
     def counted_end(self) -> int:
-        """The log end offset with which this replica counts towards the high watermark.
+        """This replica's log end offset, as used to compute the high watermark.
 
         This is the end of the written records, or of the synced records if `flush.messages=1`.
         """
@@ -318,7 +323,7 @@ class Replica:
         return self._commits.notify(waiter, acks, next_offset, leader_epoch)
 
     def forget(self, number: int) -> None:
-        """Cancel a pending `notify`."""
+        """Cancel a pending `notify`. `number` is the id that `notify` returned."""
         self._commits.forget(number)
 
     def _is_dropped(self, next_offset: int, leader_epoch: int) -> bool:
@@ -333,7 +338,8 @@ class Replica:
     def wait_deleted(self, before_offset: int) -> asyncio.Future[None]:
         """Return a future for DeleteRecords: done when the low watermark reaches `before_offset`.
 
-        It fails if the leader epoch changes.
+        The low watermark is the lowest log start offset among the live replicas. The future fails
+        if the leader epoch changes.
         """
         return self._commits.wait_deleted(before_offset, self.leader_epoch)
 
@@ -470,8 +476,8 @@ class Replica:
     def check_duplicate(self, batch: memoryview, base_offset: int) -> None:
         """Raise KAFKA_STORAGE_ERROR if a producer retries a batch whose stored copy is damaged.
 
-        The retry must not be acknowledged as a duplicate, since the batch may be lost on all
-        replicas. The retried batch is kept to repair the log.
+        `base_offset` locates the stored copy. The retry must not be acknowledged as a duplicate,
+        since the batch may be lost on all replicas. The retried batch is kept to repair the log.
         """
         log = self.usable_log
         if log.damage.at(base_offset) is not None:

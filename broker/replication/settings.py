@@ -17,7 +17,11 @@ MEBIBYTE = 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class ReplicationSettings:
-    """Settings for the ISR, the replication streams and the throttles."""
+    """Settings for the ISR, the throttles and the replication streams.
+
+    A *stream* is a connection on which a leader pushes batches to a follower, for all partitions to
+    which the follower has *subscribed*.
+    """
 
     node_id: int = value_of("node.id")
     cluster_id: str = value_of("cluster.id")
@@ -72,8 +76,10 @@ class ReplicationSettings:
     def silence_ms_max(self) -> int:
         """How long a follower may be unresponsive before it leaves the ISR (health/peer_watch.py).
 
-        If too few followers respond within this time, the leader hands over the leadership. The
-        time should be well below replica.lag.time.max.ms. Otherwise an isolated leader would first
-        remove its followers from the ISR for lagging, and have none to hand over to.
+        If min.insync.replicas can be met by the unresponsive followers alone, but not without them,
+        the leader assumes that it is isolated and hands the leadership to one of them.
+
+        This time should be well below replica.lag.time.max.ms. Otherwise an isolated leader would
+        first remove its followers from the ISR for lagging, and have none to hand over to.
         """
         return max(min(self.lease_ms, self.replica_lag_ms_max // 2), 3 * self.keepalive_ms)

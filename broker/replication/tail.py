@@ -34,7 +34,10 @@ class TailBudget:
         self._recent: deque[tuple[int, int, _Batches, int]] = deque()  # the oldest first
 
     def admit(self, batches: _Batches, base_offset: int, size: int, now_ms: int) -> bool:
-        """Reserve memory for a batch, evicting expired or old ones. Return whether it fits."""
+        """Reserve memory for a batch, evicting expired or old ones. Return whether it fits.
+
+        The caller stores the batch at `batches[base_offset]`. Eviction removes it from there.
+        """
         recent, size, expired_max = self._recent, size + _OVERHEAD_BYTES, 8
         while recent and (
             size > self._recent_free_bytes or (recent[0][0] < now_ms and expired_max > 0)
@@ -107,7 +110,7 @@ class Tail:
         self._size = 0
 
     def append(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
-        """Cache a batch. Clear the cache first if it is full or the batch would leave a gap."""
+        """Cache a batch, first clearing a cache that is full or does not end at `base_offset`."""
         size = len(batch)
         if self._ends and self._ends[-1] != base_offset:
             self.clear()
@@ -122,7 +125,7 @@ class Tail:
         self._budget.free_bytes -= size
 
     def read(self, position: int, bytes_max: int) -> tuple[list[Buffer], int] | None:
-        """Return (batches from `position` on, their end offset), or None on a cache miss.
+        """Return (batches from offset `position` on, their end offset), or None on a cache miss.
 
         The first batch is returned even if it exceeds `bytes_max`.
         """

@@ -93,8 +93,8 @@ def throttled_in(
 ) -> ThrottledReplicas:
     """Return which replicas of a partition are throttled.
 
-    Normally the topic's settings decide. They are ignored during a reassignment that the controller
-    began on its own:
+    Normally the topic's settings decide. If the controller began a reassignment on its own, for
+    example to replace a dead broker's replica, these rules apply instead:
 
     - The replicas that are being added are throttled.
     - The leader is throttled only if the ISR meets min.insync.replicas and contains every existing

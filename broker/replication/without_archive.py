@@ -1,4 +1,4 @@
-"""Tiered and restored topics on a broker that lacks `ottla.archive.url`.
+"""Serves topics with records in the archive (object storage) if `ottla.archive.url` is not set.
 
 The missing setting is an operator's mistake. The broker deletes no records of these topics and
 serves the records on its own disks. Requests for archived records get a retriable error.
@@ -50,7 +50,7 @@ class NoRemoteTier:
 
 
 class LocalTier:
-    """A TieredLog without its archive. Requests for archived offsets raise NotDownloaded."""
+    """A TieredLog that reads only the local log. Archived offsets raise NotDownloaded."""
 
     log_start_offset = 0
 

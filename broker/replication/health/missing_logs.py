@@ -1,4 +1,4 @@
-"""Handles replicas whose folder is gone when their topic is undeleted.
+"""Handles replicas whose folder is gone when `ottla topic undelete` restores their topic.
 
 The folder may have been removed by hand or to free a full disk. The replica must not lead with an
 empty log, so it creates no log at first:
@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 
 
 class MissingLogs:
-    """Keeps a replica of an undeleted topic from leading if its folder is gone.
+    """Keeps a replica from leading if its folder is gone after `ottla topic undelete`.
 
     It adds the replica to `failed` and sets the event `changed`, so that the broker reports the
     replica to the controller as damaged.

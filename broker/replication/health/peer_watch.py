@@ -1,10 +1,11 @@
 """Detects broken connections to live brokers, long before their replicas count as lagging.
 
-Leaders send keep-alive messages and followers respond. A broker from which nothing arrives is
-*silent*.
+Leaders send keep-alive messages and followers respond. A broker from which nothing arrives within
+the time-out `silence_ms_max` is *silent*.
 
-- A silent follower leaves the ISRs of the partitions that this broker leads. If too few replicas
-  would remain, this broker gives up the leadership instead (isr_change.py).
+- A silent follower leaves the ISRs of the partitions that this broker leads. If min.insync.replicas
+  can be met by the silent followers alone, but not without them, this broker hands the leadership
+  to one of them instead (state/isr_change.py).
 - A silent leader is reported to the operator, and this broker keeps reconnecting.
 - A silent leader may also follow partitions that this broker leads. If it is the preferred leader
   of such a partition, it is not added to that ISR. Otherwise it would be elected, fail to reach its
@@ -44,7 +45,8 @@ TICK_MS = 250
 class PeerWatch:
     """Tracks for how long each other broker has not responded.
 
-    `is_opening` returns whether this broker is still opening logs.
+    `is_opening` returns whether this broker is still opening logs. Meanwhile this broker stays
+    connected to all live brokers, so that no leader considers it unresponsive.
     """
 
     def __init__(

@@ -81,7 +81,8 @@ class ReplicaHealth:
         self._look_at_directories()
 
     def log_diverged(self, partition: Replica, ending: str = DIVERGED_ENDING) -> None:
-        """Take a replica offline to be rebuilt. Its old folder gets the suffix `ending`."""
+        """Take a replica offline to copy the leader's log again. The replica's old folder is
+        renamed with the suffix `ending`."""
         key = (partition.topic_id, partition.index)
         partition.go_offline()
         self._streams.unfollow(key)

@@ -51,7 +51,8 @@ class UnprovenReplicas:
         metadata.subscribe(self._on_delta)
 
     def states(self) -> dict[PartitionKey, ReplicaState]:
-        """The replicas that must stop leading, marked offline to force an election."""
+        """The elected replicas whose log proved shorter than another eligible replica's. They are
+        marked offline to force a new election."""
         return dict.fromkeys(self._resigning, ReplicaState.OFFLINE)
 
     def _on_delta(self, _: MetadataDelta) -> None:

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 class LeavingLogs:
     """Keeps the log of a removed replica open, in case the leader's log needs a repair from it.
 
-    broker/repair/handover.py decides for how long. `clean_up` is called when a log is closed but
-    not deleted.
+    broker/repair/handover.py decides how long the log stays open. `clean_up` is called when a log
+    is closed but not deleted.
     """
 
     def __init__(self, logs: LogManager, clean_up: Callable[[], object]) -> None:

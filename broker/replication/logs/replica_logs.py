@@ -41,7 +41,8 @@ class ReplicaHost(Protocol):
         ...
 
     def must_be_seeded(self, topic: TopicMetadata) -> bool:
-        """Whether the topic is being restored from the archive, so no empty log may be created."""
+        """Whether the topic is being restored from the archive (object storage). No
+        empty log may then be created."""
         ...
 
     def report_failed(self) -> None:
@@ -95,7 +96,8 @@ class ReplicaLogs:
         """Called when a replica starts or stops waiting to be restored from the archive. None if
         this broker has no archive."""
         self._without_seed: set[PartitionKey] = set()
-        """Replicas that may start with an empty log although their topic is being restored."""
+        """Replicas that may start with an empty log although their topic is being restored, for
+        example because the archive has no records of their partition."""
         self._node_id = node_id
         self._logs = logs
         self._host = host
@@ -111,7 +113,7 @@ class ReplicaLogs:
         leads, the folder is renamed with the suffix stored here, and the log is replicated again.
         If the suffix is None, the replica only leaves the ISR and keeps its log."""
         self._given_up: set[PartitionKey] = set()
-        """Damaged replicas that lead because an operator has accepted the loss."""
+        """Damaged replicas that lead after an operator's unclean election, despite data loss."""
 
     @property
     def waiting(self) -> bool:
@@ -131,7 +133,7 @@ class ReplicaLogs:
         self._queued.set()
 
     def note_stalled(self, key: PartitionKey) -> None:
-        """Have the controller elect another replica, because this one's restore has stalled.
+        """Have the controller elect another replica, because restoring replica `key` has stalled.
 
         To that end the replica is reported in the state FULL, as if its disk were full.
         """
@@ -245,7 +247,8 @@ class ReplicaLogs:
     def on_metadata(self, name: str, partition: PartitionMetadata) -> None:
         """Queue a damaged replica's log for replacement, if the new metadata makes that safe.
 
-        The class docstring has the conditions.
+        It is safe once the controller knows of the damage and another broker leads, or once an
+        unclean election has made this replica the leader. `name` is the topic's name.
         """
         key = (partition.topic_id, partition.index)
         if self.failed.get(key) is not ReplicaState.DAMAGED:
@@ -335,7 +338,7 @@ class ReplicaLogs:
         self._host.take_up(topic, key[1], log)
 
     async def _put_aside(self, topic: TopicMetadata, key: PartitionKey) -> bool:
-        """Rename a damaged log's folder, if another broker leads or an operator accepted the loss.
+        """Rename a damaged log's folder, if another broker leads or after an unclean election.
 
         Return whether the caller should go on to open a log for this replica.
         """
