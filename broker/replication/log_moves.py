@@ -69,7 +69,7 @@ class LogMoves:
     def request(self, topic: str, index: int, key: PartitionKey | None, path: str) -> None:
         """Queue a replica's move to the log directory `path`.
 
-        `key` identifies the partition by topic id, or is None if the topic is unknown. If the
+        `key` is (topic id, `index`), or None if the replica is not on this broker. If the
         replica is already in `path`, cancel any pending move. If this broker has no such replica
         yet, remember to create it in `path`, and raise REPLICA_NOT_AVAILABLE. Also raises
         LOG_DIR_NOT_FOUND, or KAFKA_STORAGE_ERROR if the directory or the replica is offline.
