@@ -32,8 +32,9 @@ class FollowedPartition:
     The caller must pass only data of the current leader epoch. A full or failed disk raises
     KAFKA_STORAGE_ERROR.
 
-    At most one of these attributes is set: `request` while subscribing, `subscription` while
-    receiving data, and `retry_at_ms` while paused.
+    The follower *subscribes* to the partition, and the leader then pushes batches. At most one of
+    these attributes is set: `request` while subscribing, `subscription` while receiving data, and
+    `retry_at_ms` while waiting to subscribe again.
     """
 
     __slots__ = (
@@ -60,7 +61,7 @@ class FollowedPartition:
         self.unacknowledged = False
         self.acknowledged: int | None = None
         self.reported_disk = NO_DELAY
-        """The disk delay last sent to the leader."""
+        """How long this follower's disk writes take, as last reported to the leader."""
         self.leader_state = (0, 0)
         """The leader's latest (high watermark, log start offset)."""
 
@@ -86,7 +87,7 @@ class FollowedPartition:
     def append(
         self, position: int, batches: memoryview, high_watermark: int, log_start_offset: int
     ) -> bool:
-        """Append batches at `position`, and note the leader's high watermark and log start offset.
+        """Append at offset `position`, and note the leader's high watermark and log start offset.
 
         If `position` is not the log end offset, append nothing and return False. Raises DecodeError
         or ProtocolError for invalid batches, or KAFKA_STORAGE_ERROR.
@@ -111,7 +112,8 @@ class FollowedPartition:
         return True
 
     def append_placeholder(self, position: int, end_offset: int, leader_epoch: int) -> None:
-        """Append a placeholder batch instead of records that are damaged in the leader's log.
+        """Append a batch that marks the offsets [position, end_offset) as damaged, because the
+        leader cannot read those records from its own log.
 
         Raises OFFSET_OUT_OF_RANGE if `position` is not the log end offset, or KAFKA_STORAGE_ERROR.
         """
@@ -213,7 +215,7 @@ class FollowedPartition:
         received.
 
         With `keeps_copy`, the replica is first reported to the controller as damaged, and the old
-        log is kept in a renamed folder.
+        log is kept in a renamed folder. Otherwise the old records are deleted.
         """
         partition = self.partition
         log = partition.usable_log

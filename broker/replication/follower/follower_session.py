@@ -1,4 +1,8 @@
-"""The follower's end of a replication stream."""
+"""The follower's end of a replication stream.
+
+A follower has two streams to a leader. The *catch-up stream* carries the partitions that are far
+behind or throttled, and the *in-sync stream* carries all others.
+"""
 
 from __future__ import annotations
 
@@ -84,8 +88,9 @@ class FollowerSession:
         self._wake = wake
         self._flush = flush
         self._lone: FollowedPartition | None = None
-        """The partition for which `write_if_alone` is running. If the write completes during that
-        call, it is acknowledged at once, since no other write is there to share the message."""
+        """The partition whose append the disk writer is trying to write immediately
+        (`write_if_alone`). If the write completes during that call, the acknowledgement is sent at
+        once, since there is no other write to acknowledge in the same message."""
         self._followed: dict[PartitionKey, FollowedPartition] = {}
         self._requests: dict[int, FollowedPartition] = {}
         self._streaming: dict[int, FollowedPartition] = {}
@@ -120,7 +125,8 @@ class FollowerSession:
         self._ask(followed)
 
     def leave_full(self) -> None:
-        """Pause the partitions on full disks, and report to the leader that they cannot append."""
+        """Stop replicating the partitions on full disks, and report to the leader that they cannot
+        append. `on_tick` subscribes them again after a delay."""
         for followed in [*self._followed.values()]:
             if not followed.partition.full:
                 continue
@@ -243,8 +249,8 @@ class FollowerSession:
             self._note_progress(followed)
 
     def _outdated(self, followed: FollowedPartition, leader_log: LeaderLog, log_start: int) -> None:
-        """Empty the follower's log and replicate it again, because it may lack a tombstone or
-        transaction marker that the leader has compacted away (compaction.py).
+        """Empty the follower's log and replicate it again from offset `log_start`, because it may
+        lack a tombstone or transaction marker that the leader has compacted away (compaction.py).
 
         This is postponed while the leader's log may be damaged, or the follower has queued writes.
         """

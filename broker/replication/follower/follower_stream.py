@@ -1,6 +1,9 @@
 """Connects a follower to its leaders, and reconnects after failures.
 
 Each connection has a new FollowerSession, which subscribes to all followed partitions again.
+
+A follower has two streams to a leader. The *catch-up stream* carries the partitions that are far
+behind or throttled, and the *in-sync stream* carries all others.
 """
 
 from __future__ import annotations
@@ -97,12 +100,13 @@ class FollowerStream:
             self._wanted.clear()
 
     def keep_open(self) -> None:
-        """Connect even without partitions, and restart the idle timer."""
+        """Connect even without partitions to follow, and stay connected for `idle_ms_max`."""
         self._used_ms = self._clock.now_ms()
         self._wanted.set()
 
     def take_silence(self) -> bool:
-        """Return whether the stream is in use, and has received nothing since the last call."""
+        """Return whether the leader has sent nothing since the last call. Always False if the
+        stream is neither connected nor trying to connect."""
         is_heard, self._is_heard = self._is_heard, False
         return not is_heard and (self._wanted.is_set() or self._session is not None)
 

@@ -1,4 +1,4 @@
-"""Log operations for the leader of a partition that broker/mirror copies from another cluster.
+"""Log operations for the leader of a partition that is mirrored from another cluster.
 
 The batches keep their source offsets, and skip the checks that apply to produced batches. Followers
 replicate them as usual. All functions raise the errors of `Replica.check_leader`.
@@ -47,7 +47,8 @@ def append_copied(partition: Replica, batches: bytearray, record_count: int) -> 
 
 
 def begin_at(partition: Replica, offset: int) -> None:
-    """Let a log that never had a record begin at `offset`. Its followers subscribe again."""
+    """Make a log that never had a record start at `offset`. The followers must then compare their
+    logs with the leader's again."""
     partition.check_leader(-1)
     log = partition.usable_log
     check(log.log_end_offset == 0, "only a new log may skip offsets", partition=partition)

@@ -1,4 +1,9 @@
-"""The leader's end of a replication stream."""
+"""The leader's end of a replication stream.
+
+A follower has two streams to a leader. The *catch-up stream* carries the partitions that are far
+behind or throttled, and the *in-sync stream* carries all others. Each message on a stream consists
+of *frames* (stream/frames.py).
+"""
 
 from __future__ import annotations
 
@@ -284,7 +289,8 @@ class LeaderSession:
         self._control.clear()
 
     def _add_data(self, parts: list[Buffer], subscription: Subscription, available: int) -> int:
-        """Add a DATA frame to `parts` if flow control allows. Return the size of its batches."""
+        """Add a DATA frame to `parts` if flow control allows, and return the size of its batches.
+        `available` is the byte limit for the frame, which one batch may exceed."""
         partition = subscription.partition
         position = subscription.position
         share = self._partition_credit_bytes - subscription.in_flight_bytes
@@ -398,7 +404,7 @@ class LeaderSession:
         """Read `found` in a thread, then requeue the subscription.
 
         With `is_for_look_up`, the bytes are not sent. They are only loaded into the page cache, so
-        that the search for the follower's offset does not block.
+        that locating the follower's next batch in the log does not block the event loop.
         """
         if self._cold_reads >= COLD_READS_MAX:
             self._queue.add(subscription, wakes=False)  # woken when another read ends

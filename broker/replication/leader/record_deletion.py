@@ -64,7 +64,8 @@ def delete_before(partition: Replica, offset: int) -> asyncio.Future[None]:
 
 
 def advance_start(partition: Replica, offset: int, reason: str) -> None:
-    """Advance a leader's log start offset to `offset`, which is at most the high watermark."""
+    """Advance a leader's log start offset to `offset`, which must not exceed the high watermark.
+    `reason` is only logged."""
     log = partition.usable_log
     if offset > log.log_start_offset:
         logger.info(

@@ -1,4 +1,9 @@
-"""Scheduling and batching of a leader's replication stream."""
+"""Scheduling and batching of a leader's replication stream.
+
+Each message to the follower consists of *frames*. A data frame has the batches of one
+*subscription*, that is, of one partition that the follower replicates. Partitions that are far
+behind or throttled use a separate *catch-up stream*.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +20,8 @@ from ottla.core.clock import Clock
 GATHER_BYTES: Final = 128 * 1024
 """A stream stops holding data back for batching once it has this many unsent bytes."""
 UNAWAITED_BYTES: Final = 512 * 1024
-"""The most bytes of a partition that are held back for batching while no acks=all producer
-waits."""
+"""If no acks=all producer waits for a partition, its data can be held back beyond GATHER_BYTES,
+until the partition has this many unsent bytes (`SendQueue.add_or_gather`)."""
 LATE_MS: Final = 3
 """An acknowledgement is *late* if it takes this much longer than the stream's shortest round trip.
 That indicates a busy broker."""
@@ -164,7 +169,7 @@ class SendQueue:
     # ---- waiting
 
     def add(self, subscription: Subscription, *, wakes: bool = True) -> None:
-        """Queue a subscription that has data to send."""
+        """Queue a subscription that has data to send. With `wakes`, also schedule a send."""
         if not subscription.queued and not subscription.reading and subscription.active:
             subscription.queued = True
             if self._catch_up and self._update_throttled(subscription):

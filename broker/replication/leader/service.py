@@ -2,6 +2,9 @@
 
 The follower's first message must arrive within `handshake_ms_max` and name this cluster and broker.
 Otherwise the stream is refused before any data is sent or state is kept.
+
+A follower opens at most one stream of each *kind*. The *catch-up stream* carries the partitions
+that are far behind or throttled, and the *in-sync stream* carries all others.
 """
 
 from __future__ import annotations
@@ -69,14 +72,14 @@ class ReplicationService:
         self.throttle = Throttle(settings.throttled_rate_out)
         """Limits the bytes sent to throttled replicas, across all streams."""
         self._sessions: dict[tuple[int, int], LeaderSession] = {}
-        """Keyed by (follower id, stream kind)."""
+        """Keyed by (follower id, STREAM_KIND_IN_SYNC or STREAM_KIND_CATCH_UP)."""
         self._epochs: dict[int, int] = {}
         """Broker epochs of the followers in `_sessions`."""
         self._heard: set[int] = set()
 
     @property
     def streams(self) -> tuple[tuple[int, int], ...]:
-        """(follower, kind) of the open streams."""
+        """The (follower id, kind) of each open stream. The kind is in-sync or catch-up."""
         return tuple(self._sessions)
 
     def take_heard(self) -> set[int]:

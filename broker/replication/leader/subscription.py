@@ -1,4 +1,8 @@
-"""Replication of one partition to one follower, on the leader."""
+"""Replication of one partition to one follower, on the leader.
+
+A follower has two streams to a leader. The *catch-up stream* carries the partitions that are far
+behind or throttled, and the *in-sync stream* carries all others.
+"""
 
 from __future__ import annotations
 
@@ -112,8 +116,8 @@ class Subscription:
         self.read: bytes | None = None
         """Unsent batches that a thread has read, starting at `position`."""
         self.limits: Limits | None = None
-        """The limits last sent to the follower on which tombstones and transaction markers its
-        compaction may remove."""
+        """Which tombstones and transaction markers the follower's compaction may remove, as last
+        sent to the follower."""
         self.removed = Removed()
         """How far the leader's compaction had removed tombstones and transaction markers when the
         subscription began. Used to detect later removals that the follower would miss."""
@@ -123,6 +127,7 @@ class Subscription:
 
     def admit(self, ask: Subscribe, request: int) -> Verdict:
         """Decide whether the follower's log is a prefix of the leader's, or must be truncated.
+        `request` is the sequence number of the SUBSCRIBE request `ask`.
 
         Raises:
         - INVALID_UPDATE_VERSION if a newer request from the follower has already arrived.
@@ -303,7 +308,8 @@ class Subscription:
         return throttled.sends(partition.machine.node_id) or throttled.takes(self.follower_id)
 
     def is_throttled_here(self) -> bool:
-        """Whether the data sent counts against leader.replication.throttled.rate."""
+        """Whether the data sent counts against `leader.replication.throttled.rate`. It does if the
+        follower is outside the ISR and `leader.replication.throttled.replicas` lists the leader."""
         partition = self.partition
         throttled = partition.throttled
         if throttled is NOT_THROTTLED or self._is_in_sync():

@@ -32,10 +32,11 @@ once per second, so the window must be longer than 1 s."""
 LASTING_SAMPLES: Final = 16
 RECOVERY_MS_MIN: Final = 10_000
 RECOVERY_MS_MAX: Final = 320_000
-"""The longest time for which a disk must stay fast before its replicas may rejoin the ISR.
+"""A disk that was slow for 4 s must stay fast for a recovery time before its replicas may rejoin
+the ISR. This is the longest recovery time.
 
-The wait applies once a disk has been slow for 4 s. It starts at RECOVERY_MS_MIN and doubles with
-each relapse. It is reset once the disk has been fast for twice RECOVERY_MS_MAX.
+The recovery time starts at RECOVERY_MS_MIN and doubles with each relapse. It is reset once the disk
+has been fast for twice RECOVERY_MS_MAX.
 """
 STUCK_SAMPLES: Final = 60
 """If one disk operation lasts this many samples (15 s), the broker reports the disk as full, so
@@ -54,8 +55,8 @@ NO_DELAY: Final = DiskDelay()
 
 
 def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: int) -> bool:
-    """Whether a disk whose writes take `delay_ms` is too slow for the ISR. That requires enough far
-    faster disks among `others` to form an ISR without it."""
+    """Whether a disk whose writes take `delay_ms` is too slow for the ISR. At least HEALTHY_MIN of
+    `others` must be far faster, and at least `required_in_sync` (the minimum ISR size)."""
     if delay_ms < SLOW_MS:
         return False
     # The real delay can be almost twice the rounded one.
@@ -81,7 +82,7 @@ class DelayHistory:
 
     @property
     def is_slow(self) -> bool:
-        """Whether the disk has been slow for some seconds, and has not recovered yet."""
+        """Whether the disk was slow for 4 s, and has not recovered yet (see RECOVERY_MS_MAX)."""
         return bool(self._held_ms)
 
     @property

@@ -94,8 +94,8 @@ class WaitersFailed:
 
 @dataclass(frozen=True, slots=True)
 class BecameLeader:
-    """This broker now leads. It must record the leader epoch in its log before any append, and
-    cancel the followers' existing subscriptions."""
+    """This broker now leads. It must record the leader epoch in its log before any append, and make
+    its followers subscribe to the partition again."""
 
     leader_epoch: int
     start_offset: int

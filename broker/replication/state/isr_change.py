@@ -14,8 +14,8 @@ min.insync.replicas cannot be met without the silent followers, but can be met b
 proposes one of them as its successor. The proposed ISR contains only that successor, for two
 reasons:
 
-- The successor may be dead. An ISR below min.insync.replicas stops the high watermark, so the
-  former members miss no committed record and can still be elected (SAFETY rule 6).
+- The former members must stay electable, in case the successor is dead. An ISR of one is below
+  min.insync.replicas, so no record is committed without them (SAFETY rule 6).
 - A leader that is alone in its ISR cannot resign. Leadership therefore does not keep moving when
   all brokers are cut off from each other.
 """
@@ -50,7 +50,7 @@ class IsrFacts:
     required_in_sync: int = 1
     """min(min.insync.replicas, replication factor)."""
     unreachable: frozenset[int] = frozenset()
-    """Brokers that do not respond when this broker connects to them as a follower."""
+    """Brokers that do not respond when this broker tries to replicate from them."""
     own_disk: DiskDelay = NO_DELAY
     slow: int | None = None
     """The ISR member to remove because of its slow disk, if any."""
@@ -163,7 +163,8 @@ def _change(
 def _broker_epoch(
     member: int, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
 ) -> int:
-    """The broker epoch from the member's subscription or, without one, from its registration."""
+    """The broker epoch that `member` sent when it subscribed to this partition. If it is not
+    subscribed, the epoch of its broker registration."""
     follower = followers.get(member)
     if follower is not None and follower.broker_epoch is not None:
         return follower.broker_epoch

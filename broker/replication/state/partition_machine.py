@@ -58,6 +58,8 @@ class PartitionMachine:
     `log_end_offset` is the end of this broker's written data. `counted_end` is the end of the data
     that counts for the high watermark. It is the end of the fsynced data if flush.messages=1, and
     otherwise equals `log_end_offset` (SAFETY rule 9).
+
+    A follower does not fetch. It *subscribes* to the partition, and the leader then pushes batches.
     """
 
     __slots__ = (
@@ -102,7 +104,8 @@ class PartitionMachine:
         self.node_id = node_id
         self.role = Role.FOLLOWER
         self.is_suspended = False
-        """While this is set, the replica is a follower even if the metadata names it as leader."""
+        """True while the replica must first copy missing records from the archive (object storage).
+        It stays a follower meanwhile, even if the metadata names it as leader."""
         self.leader_id: int | None = None
         self.leader_epoch = -1
         self.partition_epoch = -1
@@ -229,7 +232,8 @@ class PartitionMachine:
         return effects
 
     def on_suspended(self) -> Sequence[Effect]:
-        """Stop leading until `on_resumed`, while missing records are copied from the archive."""
+        """Stop leading until `on_resumed`, so that this replica can first copy the records that it
+        lacks from the archive."""
         self.is_suspended = True
         if self.role is not Role.LEADER:
             return ()
@@ -284,7 +288,11 @@ class PartitionMachine:
     # ---- the log
 
     def on_local_end(self, log_end_offset: int, counted_end: int, now_ms: int) -> Sequence[Effect]:
-        """Record how far the leader has written and synced, and recheck the high watermark."""
+        """Record the leader's own write progress, and recheck the high watermark.
+
+        `log_end_offset` is the end of the written data. `counted_end` caps the high watermark: it
+        is the end of the fsynced data if flush.messages=1, and otherwise equals `log_end_offset`.
+        """
         if self.role is not Role.LEADER:
             return ()
         effects: list[Effect] = []
@@ -302,7 +310,7 @@ class PartitionMachine:
         return effects
 
     def on_begun_at(self, offset: int, now_ms: int) -> Sequence[Effect]:
-        """Start the leader's empty log at `offset`, to match the partition that it mirrors.
+        """Start the leader's empty log at `offset`, to mirror another cluster's partition.
 
         The high watermark moves to `offset` at once, since there are no records to replicate. All
         followers must subscribe again.
@@ -330,8 +338,9 @@ class PartitionMachine:
     def on_placeholder_sent(self, base_offset: int, end_offset: int) -> Sequence[Effect]:
         """Fail the requests that wait for records in or after a damaged range of the log.
 
-        The leader has sent a follower a placeholder instead of the damaged records. That follower's
-        acknowledgements therefore do not prove that the records are replicated.
+        The leader has sent a follower a placeholder batch, which covers the offsets [base_offset,
+        end_offset) but lacks their records. That follower's acknowledgements therefore do not prove
+        that the records are replicated.
         """
         if end_offset <= self.high_watermark:
             return ()
@@ -432,7 +441,8 @@ class PartitionMachine:
         return effects
 
     def on_arrived(self, replica: int) -> None:
-        """Record that a follower has nearly caught up, and is leaving the catch-up stream."""
+        """Record that a follower has nearly caught up, and is leaving the catch-up stream (the
+        separate connection for replicas that are far behind or throttled)."""
         follower = self.followers.get(replica)
         if follower is not None:
             follower.arrived = True
@@ -463,7 +473,7 @@ class PartitionMachine:
                 follower.silent = True
 
     def on_unreachable(self, replicas: frozenset[int]) -> None:
-        """Record which brokers do not respond when this broker connects to them as a follower."""
+        """Record which brokers do not respond when this broker tries to replicate from them."""
         self._unreachable = replicas
 
     def on_tick(self, now_ms: int) -> Sequence[Effect]:

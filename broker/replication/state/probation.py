@@ -13,8 +13,8 @@ WAIT_MS: Final = 10_000
 class Outcome(Enum):
     OPEN = "open"
     DISPUTED = "disputed"
-    """A follower that is not an eligible leader replica has a longer log than the leader. The
-    leader serves nobody until an eligible one subscribes."""
+    """A follower that is not an eligible leader replica (ELR) has a longer log than the leader. The
+    leader serves nobody until it can compare its log with an ELR's."""
     PASSED = "passed"
     FAILED = "failed"
 
@@ -29,10 +29,11 @@ class Probation:
     followers truncate.
 
     The other eligible leader replicas are the *witnesses*: each of them has all committed records.
-    The first witness that subscribes decides (SAFETY.md, rule 2):
+    The first witness that subscribes (asks to replicate) decides the outcome (SAFETY rule 2):
 
-        its log is no longer than the leader's    the leader lacks nothing, and serves
-        its log is longer                         the leader resigns, and a witness is elected
+    - If the witness's log is longer than the leader's, the leader *resigns*: it gives up
+      leadership, and a witness is elected.
+    - Otherwise the leader lacks nothing, and starts to serve.
 
     A leader that resigns keeps its log. The log may be intact, since the witness's extra records
     may be uncommitted.

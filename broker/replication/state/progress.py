@@ -36,7 +36,8 @@ class FollowerProgress:
     log_end_offset: int | None = None
     """The follower's log matches the leader's below this offset. None while unknown."""
     broker_epoch: int | None = None
-    """The broker epoch with which the follower subscribed. None while unsubscribed."""
+    """The broker epoch in the follower's SUBSCRIBE request, which starts replication of the
+    partition. None while the follower is not subscribed."""
     last_caught_up_ms: int | None = None
     mark: tuple[int, int] | None = None
     """(the leader's log end offset, the time when it was noted). Once the follower reaches the
@@ -49,8 +50,9 @@ class FollowerProgress:
     log_start_offset: int | None = None
     """The log start offset that the follower has saved to disk. None until reported."""
     arrived: bool = False
-    """Whether the follower has returned from the catch-up stream to the in-sync stream. A throttled
-    follower that has returned may lag more before it is sent back (see THROTTLED_NEAR_BYTES)."""
+    """Whether the follower has caught up and left the catch-up stream, the separate connection for
+    replicas that are far behind or throttled. If so, a throttled follower may lag more before it is
+    sent back to that stream (THROTTLED_NEAR_BYTES in leader/subscription.py)."""
     asked: tuple[int, int] = (-1, -1)
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
     disk: DiskDelay = NO_DELAY

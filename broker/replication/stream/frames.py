@@ -1,5 +1,6 @@
 """Encodes and decodes the frames of a replication stream.
 
+Each message on the stream is a sequence of *frames*, such as SUBSCRIBE, DATA or ACKNOWLEDGE.
 proto/replication.proto specifies the format. Receivers skip frames of unknown kinds, so that newer
 brokers can add kinds.
 """
@@ -116,7 +117,8 @@ def decode_subscribe(body: Buffer) -> Subscribe:
 def data_header(
     subscription: int, position: int, high_watermark: int, log_start: int, size: int
 ) -> bytes:
-    """Encode the start of a DATA frame. `size` bytes of batches must follow."""
+    """Encode the start of a DATA frame. `size` bytes of batches must follow, which the follower
+    appends at offset `position`."""
     size += DATA_PREFIX.size
     return _DATA_HEADER.pack(DATA, subscription, size, position, high_watermark, log_start)
 

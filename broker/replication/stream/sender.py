@@ -58,7 +58,8 @@ class Sender:
             unsent.set_exception(error)
 
     async def run(self, next_message: NextMessage) -> NoReturn:
-        """Send what `next_message` returns, until cancelled. Raises its errors, or StreamClosed."""
+        """Send what `next_message` returns, until cancelled. Raises StreamClosed, or any error from
+        `next_message`."""
         self._next_message = next_message
         while True:
             self._unsent = self._loop.create_future()

@@ -67,7 +67,8 @@ def last_record_epoch(entries: Sequence[EpochEntry], log_start: int, log_end: in
 def decide_verdict(
     ask: Subscribe, entries: Sequence[EpochEntry], log_start_offset: int, log_end_offset: int
 ) -> Verdict:
-    """Decide on the leader whether a subscribing follower continues, truncates or starts empty."""
+    """Decide on the leader whether a follower continues, truncates or starts empty. `ask` describes
+    the follower's log, and the other arguments describe the leader's."""
     if ask.last_epoch is None:
         if log_start_offset <= ask.log_end_offset <= log_end_offset:
             return Matched()
