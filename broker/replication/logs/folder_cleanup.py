@@ -40,12 +40,12 @@ a margin. The margin is half of that setting, but at least this many bytes."""
 class Fate(Enum):
     """A partition's status in the metadata, which decides whether this broker keeps its folder.
 
-    UNDELETABLE means that the topic is deleted, but can still be undeleted.
+    RESTORABLE means that the topic is deleted, but can still be undeleted.
     """
 
     ASSIGNED = auto()
     MOVED = auto()
-    UNDELETABLE = auto()
+    RESTORABLE = auto()
     DELETED = auto()
     UNKNOWN = auto()
 
@@ -57,7 +57,7 @@ def fate_of(state: ClusterState, node_id: int, topic_id: Uuid, index: int) -> Fa
         return Fate.UNKNOWN
     partitions = state.deleted_partitions.get(topic_id, ())
     is_ours = index < len(partitions) and node_id in partitions[index].replicas
-    return Fate.UNDELETABLE if is_ours else Fate.DELETED
+    return Fate.RESTORABLE if is_ours else Fate.DELETED
 
 
 class FolderCleanup:
@@ -106,7 +106,7 @@ class FolderCleanup:
                 await in_thread(unused.set_aside, folder, why)
             case Fate.DELETED:
                 await in_thread(unused.remove, folder, "its topic is deleted")
-            case Fate.UNDELETABLE:
+            case Fate.RESTORABLE:
                 self._kept.append(
                     folder if folder.is_kept else await in_thread(unused.keep, folder)
                 )
@@ -146,7 +146,7 @@ class FolderCleanup:
         self._kept = [folder for folder in self._kept if folder not in doomed]
         why = "its topic is deleted and the disk is filling; this replica cannot be undeleted"
         for folder in doomed:
-            if self._fate(folder) is Fate.UNDELETABLE:
+            if self._fate(folder) is Fate.RESTORABLE:
                 await asyncio.to_thread(self._unused.remove, folder, why)
         await asyncio.to_thread(self._unused.unlink_removed)
         return bool(doomed)
