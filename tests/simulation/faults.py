@@ -13,6 +13,7 @@ import errno
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from broker.replication.state.isr import PendingExpand
 from tests.simulation.loop import Process
 from tests.simulation.settings import KINDS
 
@@ -106,7 +107,21 @@ class Faults:
             for node in self.world.brokers.values()
             if node.process.alive and (node.process.running or not running)
         ]
+        if self.world.settings.aims_at_joining and self.chance.random() < 0.9:
+            return self._joining(nodes)
         return self.chance.choice(nodes) if nodes else None
+
+    def _joining(self, nodes: list[BrokerNode]) -> BrokerNode | None:
+        """A broker that is proposed for an ISR. It is cut from that leader, so it stays behind."""
+        for leader in nodes:
+            for partition in leader.replicas.partitions if leader.replicas else ():
+                state = partition.machine.isr_state
+                if isinstance(state, PendingExpand):
+                    follower = self.world.brokers[state.added]
+                    if follower in nodes:
+                        self._cut([(leader.host.name, follower.host.name)])
+                        return follower
+        return None
 
     def may_lose(self, broker_id: int) -> bool:
         """Whether everything committed is in a log that may be elected, beside this broker's, and

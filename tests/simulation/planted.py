@@ -91,6 +91,21 @@ def lean(
     return settings
 
 
+def _while_joining(fault: str) -> Callable[[int], Settings]:
+    """`fault` hits a follower while the request to add it to the ISR is on a slow link."""
+    leaning = lean(
+        times=BrokerTimes(silence=3_000),
+        quick=True,
+        slow_links="to controllers",
+        controllers=1,
+        others=0,
+        pause_s=0.1,
+        slow_link=1,
+        **{fault: 15},
+    )
+    return lambda seed: replace(leaning(seed), aims_at_joining=True)
+
+
 def _overtaken_acknowledgements(seed: int) -> Settings:
     """A late acknowledgement does harm only if it reaches the high watermark and the follower has
     not caught up again. So the only producer waits for it, and the network delivers it just after
@@ -281,50 +296,23 @@ PLANTED = (
         "13: metadata never goes backwards",
         patches.older_metadata_accepted,
         seeds=25,
-        known_seed=17,
-        settings=lean(
-            times=BrokerTimes(silence=3_000),
-            quick=True,
-            slow_links="to controllers",
-            controllers=1,
-            others=0,
-            pause_s=0.3,
-            slow_link=1,
-            crash=1,
-        ),
+        known_seed=7,
+        settings=_while_joining("crash"),
     ),
     Planted(
         "fenced member accepted",
         "5: no fenced member gets in (KIP-841)",
         patches.fenced_member_accepted,
         seeds=20,
-        known_seed=15,
-        settings=lean(
-            times=BrokerTimes(silence=3_000),
-            quick=True,
-            slow_links="to controllers",
-            controllers=1,
-            others=0,
-            pause_s=0.3,
-            slow_link=1,
-            crash=1,
-        ),
+        settings=_while_joining("crash"),
     ),
     Planted(
         "replaced incarnation accepted",
         "5: a member is an incarnation (KIP-903)",
         patches.replaced_incarnation_accepted,
         seeds=50,
-        known_seed=46,
-        settings=lean(
-            times=BrokerTimes(silence=3_000),
-            quick=True,
-            controllers=1,
-            others=0,
-            pause_s=0.3,
-            slow_link=1,
-            power_cut=1,
-        ),
+        known_seed=6,
+        settings=_while_joining("power_cut"),
     ),
     Planted(
         "partition epoch not compared",
