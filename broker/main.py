@@ -38,8 +38,8 @@ from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.core.logs import configure_logging, logs_json_to_stderr, reopen_log_file
 from ottla.core.operating_system import raise_descriptor_limit
 from ottla.core.redaction import without_secrets
-from ottla.core.slicing import GC_THRESHOLDS
 from storage.buffers import reuse_freed_buffers
+from storage.interpreter import tune_collector
 
 if TYPE_CHECKING:
     from controller.generated import metadata_pb2
@@ -415,7 +415,7 @@ def _run(
         # each full collection, and halves the private memory of a forked node, since a collection
         # writes to every object. To measure: time gc.collect(), and read /proc/PID/smaps_rollup.
         gc.freeze()
-        gc.set_threshold(*GC_THRESHOLDS)
+        tune_collector()
         reuse_freed_buffers()
         gc.enable()  # the command imports without it
         node, sighup = first, watch_sighup()

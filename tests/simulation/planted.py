@@ -304,6 +304,7 @@ PLANTED = (
         "5: no fenced member gets in (KIP-841)",
         patches.fenced_member_accepted,
         seeds=20,
+        known_seed=2,
         settings=_while_joining("crash"),
     ),
     Planted(

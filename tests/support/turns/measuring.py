@@ -22,8 +22,9 @@ from broker.api.audit.audit import Audit
 from broker.api.handlers import handlers
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Listener, Server
-from ottla.core.slicing import GC_THRESHOLDS
+from ottla.core.slicing import turns
 from ottla.protocol.api import ApiKey, api_spec, request_header_version, response_header_version
+from storage.interpreter import tune_collector
 
 Case = Callable[["Meter"], Coroutine[Any, Any, None]]
 CASES: dict[Case, tuple[ApiKey, ...]] = {}
@@ -86,7 +87,7 @@ class Meter:
 
         gc.freeze()  # as a broker does with its long-lived objects
         thresholds = gc.get_threshold()
-        gc.set_threshold(*GC_THRESHOLDS)  # a node's, which tests/conftest.py changes
+        tune_collector()
         last, handle = time.thread_time(), loop.call_soon(tick)
         try:
             yield
@@ -94,6 +95,7 @@ class Meter:
             tick()
         finally:
             handle.cancel()
+            turns.on_paused_work = None
             gc.set_threshold(*thresholds)
             gc.unfreeze()
 

@@ -6,7 +6,7 @@
 from ottla.core.slicing.guard import no_pauses
 from ottla.core.slicing.pace import AT_ONCE, SLICED, Brief, Pace, TooLong
 from ottla.core.slicing.steps import ITEMS_PER_TURN, Steps, T, each, finish, for_each, run_steps
-from ottla.core.slicing.turns import GC_THRESHOLDS, TURN_MS, SharedTurns
+from ottla.core.slicing.turns import TURN_MS, SharedTurns
 from ottla.core.slicing.work import (
     FREE_STEPS,
     Work,
@@ -24,7 +24,6 @@ from ottla.core.slicing.work import (
 __all__ = [
     "AT_ONCE",
     "FREE_STEPS",
-    "GC_THRESHOLDS",
     "ITEMS_PER_TURN",
     "SLICED",
     "TURN_MS",

@@ -7,7 +7,6 @@ The length of a turn therefore does not grow with the number of large requests.
 from __future__ import annotations
 
 import asyncio
-import gc
 import time
 from collections import deque
 from collections.abc import Callable
@@ -22,14 +21,9 @@ RESUMED_MAX: Final = 4
 SHORT_MS: Final = 20
 """Work is short until it has had this much time. Short work takes turns with all other short work.
 Long work waits until fewer than RESUMED_MAX others have begun, which limits its memory."""
-GC_THRESHOLDS: Final = (10_000, 0, 10)
-"""Of a node. Waiting requests have about 20 objects each. Python's own thresholds would visit them
-again and again, for 4 % of the CPU time with 1,000 busy connections."""
-_PAUSED_GC_THRESHOLDS: Final = (2_500, 0, 1_200)
-"""While work is paused. Its objects survive, so a young collection of the usual size would take
-10 ms. A full collection would visit all of them, although they are freed when the work ends."""
-_PAUSED_GC_SECONDS: Final = 2.0
-"""They apply this long after the last pause, since work also waits for the controller."""
+
+on_paused_work: Callable[[bool], None] | None = None
+"""Called with True when work begins to wait for a slice, and with False when none waits."""
 
 
 class SharedTurns:
@@ -60,7 +54,6 @@ class Turns:
         self._short: deque[asyncio.Future[float]] = deque()
         self._long: deque[asyncio.Future[float]] = deque()
         self._is_scheduled = False
-        self._usual_collections: asyncio.TimerHandle | None = None
 
     def end_for_new_work(self) -> float:
         if self._new_work_ends is None:
@@ -77,9 +70,8 @@ class Turns:
             (self._long if is_long else self._short).append(future)
         if not self._is_scheduled:
             self._is_scheduled = True
-            if self._usual_collections is not None:
-                self._usual_collections.cancel()
-            gc.set_threshold(*_PAUSED_GC_THRESHOLDS)
+            if on_paused_work is not None:
+                on_paused_work(True)
             self.loop.call_soon(self._resume)
         return future
 
@@ -87,9 +79,8 @@ class Turns:
         queues = [queue for queue in (self._short, self._long) if queue]
         if not queues:
             self._is_scheduled = False
-            self._usual_collections = self.loop.call_later(
-                _PAUSED_GC_SECONDS, gc.set_threshold, *GC_THRESHOLDS
-            )
+            if on_paused_work is not None:
+                on_paused_work(False)
             return
         for queue in queues:
             count = min(len(queue), RESUMED_MAX)
