@@ -222,7 +222,7 @@ class Replica:
 
     @property
     def log_start_offset(self) -> int:
-        """The start of the local log. Clients see `Partition.start_offset`."""
+        """The first offset on this broker's disk. A tiered topic's archive may have lower ones."""
         return self.usable_log.log_start_offset
 
     @property
@@ -419,7 +419,7 @@ class Replica:
         self.run(self.machine.on_log_start_saved(log_start_offset))
 
     def request_flush(self) -> None:
-        """Request an fsync of the log. `written` is called afterwards."""
+        """Schedule an fsync of the log. When it completes, `self.written()` is called."""
         self.host.request_flush(self)
 
     def written(self, has_dropped: bool = False) -> None:

@@ -98,7 +98,7 @@ class RecentBatches:
 
 
 class Tail:
-    """A leader's newest batches, cached for its followers. They are always contiguous."""
+    """A leader's newest batches, cached for its followers. No batch in between is missing."""
 
     __slots__ = ("_bases", "_budget", "_chunks", "_ends", "_size")
 

@@ -130,7 +130,7 @@ class PeerWatch:
                 self._follower_heard_ms[peer] = self._leader_heard_ms[peer] = self._counted_ms
 
     def _watch_leaders(self) -> bool:
-        """Update the set of unresponsive leaders, and return whether it has changed."""
+        """Update the set of silent leaders, and return whether it has changed."""
         now_ms, is_opening = self._counted_ms, self._is_opening()
         silent = set()
         for peer in self._broker_epochs:
