@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
+from broker.common.garbage_collection import tune_collector
 from broker.common.memory_use import limiting_cgroup
 from broker.common.settings.loading import Loaded
 from broker.control.errors import Superseded
@@ -39,7 +40,6 @@ from ottla.core.logs import configure_logging, logs_json_to_stderr, reopen_log_f
 from ottla.core.operating_system import raise_descriptor_limit
 from ottla.core.redaction import without_secrets
 from storage.buffers import reuse_freed_buffers
-from storage.interpreter import tune_collector
 
 if TYPE_CHECKING:
     from controller.generated import metadata_pb2

@@ -5,25 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ctypes
-import gc
 import sys
 import threading
 from collections.abc import Callable, Iterator
 from typing import Final, TypeVar
 
-from ottla.core.slicing import turns
-
 T = TypeVar("T")
 
 SWITCH_SECONDS: Final = 0.00025
-GC_THRESHOLDS: Final = (10_000, 0, 10)
-"""Of a node. Waiting requests have about 20 objects each. Python's own thresholds would visit them
-again and again, for 4 % of the CPU time with 1,000 busy connections."""
-_PAUSED_GC_THRESHOLDS: Final = (2_500, 0, 1_200)
-"""While work is paused. Its objects survive, so a young collection of the usual size would take
-10 ms. A full collection would visit all of them, although they are freed when the work ends."""
-_PAUSED_GC_SECONDS: Final = 2.0
-"""They apply this long after the last pause, since work also waits for the controller."""
 
 _usual_switch_seconds: Final = sys.getswitchinterval()
 _computing = 0
@@ -54,24 +43,6 @@ async def compute_in_thread(function: Callable[[], T]) -> T:
     """Run Python code that cannot pause, such as an import."""
     with computing():
         return await asyncio.to_thread(function)
-
-
-def tune_collector() -> None:
-    """Use a node's thresholds of the garbage collector in this process."""
-    reset: asyncio.TimerHandle | None = None
-
-    def on_paused_work(is_paused: bool) -> None:
-        nonlocal reset
-        if reset is not None:
-            reset.cancel()
-        if is_paused:
-            gc.set_threshold(*_PAUSED_GC_THRESHOLDS)
-        else:
-            loop = asyncio.get_running_loop()
-            reset = loop.call_later(_PAUSED_GC_SECONDS, gc.set_threshold, *GC_THRESHOLDS)
-
-    gc.set_threshold(*GC_THRESHOLDS)
-    turns.on_paused_work = on_paused_work
 
 
 untrack: Final[Callable[[object], None]] = ctypes.PYFUNCTYPE(None, ctypes.py_object)(
