@@ -28,13 +28,13 @@ _REPORT_SECONDS: Final = 2.0
 class Admission:
     """Outlives the listener's sessions. Times are monotonic seconds.
 
-    Any thread may call `pause`, `resume` and `problem`. The other methods belong to the loop.
+    Any thread may call `pause`, `resume`, `halt` and `problem`. The others belong to the loop.
     """
 
     def __init__(self, listener: Listener, observers: Sequence[Observer]) -> None:
         self.is_paused = False
         self.is_halted = False
-        """A handler has called `sys.exit`."""
+        """The app stops, or a handler has called `sys.exit`."""
         self.breakers = [Breaker() for _ in listener.handlers]
         """A `handler` is an index of this list, or None for a record that has no handler."""
         self.interrupt: Callable[[], None] = lambda: None

@@ -180,6 +180,9 @@ class App(Router, Template):
                 await self._release(is_owner)
 
     def _begin_stop(self, runners: Runners, timeout: float) -> None:
+        if runners is self._runners:  # the listeners learn of the stop only some turns later
+            for admission in self._admissions.values():
+                admission.halt()
         if runners.begin_stop(timeout) and self._hosts:
             self._hosts[-1].on_stopping(timeout)
 

@@ -5,6 +5,7 @@ import contextlib
 import re
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -251,3 +252,32 @@ def test_a_run_knows_the_topics_of_a_pattern(cluster):
         assert run.dead_letter("orders.eu.dlt").key == "7"
         record = run.next("orders.eu")
     assert (record.value, record.timestamp_ms) == (0, 4_000_000)
+
+
+def test_no_call_starts_once_the_app_is_not_ready_even_if_its_loop_is_late(cluster):
+    app, began = App("late", bootstrap=cluster.bootstrap), []
+    is_working, may_end, has_continued = (threading.Event() for _ in range(3))
+    with Producer(cluster.bootstrap) as producer:
+        for job in (b"first", b"second"):
+            producer.send("late", job, key=b"same")
+
+    @app.listener("late")
+    def work(job: str) -> None:
+        began.append(job)
+        (is_working if job == "first" else has_continued).set()
+        may_end.wait(60)
+
+    async def story():
+        await app.start()
+        assert await asyncio.to_thread(is_working.wait, 60)
+        stopping = asyncio.create_task(app.stop())
+        await asyncio.sleep(0)
+        assert not app.ready()
+        may_end.set()
+        for _ in range(15):
+            has_continued.wait(0.03)  # blocks the loop
+            await asyncio.sleep(0)
+        assert await stopping
+
+    asyncio.run(story())
+    assert began == ["first"]
