@@ -49,11 +49,12 @@ compacted."""
 REPLICAS_PER_FREEZE: Final = 100
 """`gc.freeze` runs after this many new replicas, to keep garbage collections short."""
 UPDATES_PER_REMOVAL: Final = 10
-"""Removing a replica is slow, so it counts as this many updates in `updates_per_turn_max`."""
+"""An event loop turn updates a limited number of replicas. A removal, being slow, counts as this
+many updates."""
 NOTES_PER_STEP: Final = 2_000
 NOTES_PER_CONFIGURING: Final = 5
-"""`on_delta` yields to the event loop after it has queued NOTES_PER_STEP partitions for an update.
-Applying topic settings to one partition counts as queueing this many."""
+"""Handling a metadata change yields to the event loop after NOTES_PER_STEP units of work. Queueing
+a partition for an update is one unit. Applying topic settings to a partition is this many."""
 
 
 class AssignedPartitions:

@@ -16,8 +16,8 @@ missed a deletion copies the whole log again:
 
 - When a follower *subscribes* (starts to replicate), the leader reports below which offset it has
   removed deletions.
-- If the follower's log ends below that offset, the log is *outdated*. The exception is an
-  unfinished copy that began after the leader's last removal.
+- If the follower's log ends below that offset, the log is *outdated*. It is not outdated if the
+  follower started from an empty log and the leader has removed no deletion since then.
 - An outdated replica cannot join the ISR, since its log ends below the high watermark.
 - An outdated log may have the only intact copy of a batch. The follower therefore replaces it only
   after the leader has checked its own log for damage.
@@ -118,7 +118,7 @@ class CompactionContext:
     def problems(self, replicas: Iterable[tuple[str, ReplicaCompaction]]) -> Iterator[Problem]:
         """Warn of topics that keep expired tombstones or markers until a follower has compacted.
 
-        The warning begins when half of `wait_ms_max` has passed.
+        The warning begins once a tombstone or marker has been expired for half of `wait_ms_max`.
         """
         topics, brokers = set[str](), set[int]()
         before_ms = self.clock.timestamp_ms() - self.wait_ms_max // 2
@@ -245,7 +245,7 @@ class ReplicaCompaction:
         return limits
 
     def _overdue_offset(self, log: Log) -> int:
-        """The offset below which tombstones may be removed once `wait_ms_max` has passed.
+        """The offset below which tombstones may be removed `wait_ms_max` after they expire.
 
         Removing later ones would force a follower that is copying the log to start over.
         """

@@ -48,7 +48,7 @@ class LogMoves:
       that are not copied yet.
     - After a broker restart, the move in progress starts over, and queued moves are forgotten.
       storage/moving.py lists the states that a crash can leave.
-    - A damaged log moves only after it is repaired, or the loss of its damaged records is accepted.
+    - A damaged log moves only after it is repaired, or `ottla scrub give-up` accepts the loss.
     """
 
     def __init__(

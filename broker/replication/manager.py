@@ -286,10 +286,10 @@ class ReplicaManager:
         self._assigned.resume(replica)
 
     def maybe_replace_log(self, partition: Replica) -> None:
-        """Replace a damaged log with a new copy, if another in-sync replica can lead.
+        """Replicate a damaged log again from the start, if another in-sync replica can lead.
 
-        The damaged log's folder is renamed, not deleted. If the other replica fails before it
-        becomes leader, this broker keeps using the damaged log.
+        The damaged log's folder is renamed, not deleted. If this broker is the leader and its
+        successor fails before taking over, this broker keeps using the damaged log.
         """
         state, key = self._metadata.state, (partition.topic_id, partition.index)
         info = state.partition(*key)

@@ -54,8 +54,8 @@ class Partition(Replica):
     def skipped_offsets(self) -> int:
         """The offsets of transaction markers and aborted records, which consumer lag omits.
 
-        The result is a bit mask of the last EXACT_OFFSETS offsets below the high watermark
-        (ottla/core/lag.py). The highest bit is the newest offset.
+        The result is a bit mask of the last 1,000 offsets below the high watermark (EXACT_OFFSETS
+        in ottla/core/lag.py). The highest bit is the newest offset.
         """
         return self.usable_log.skipped.before(self.high_watermark)
 

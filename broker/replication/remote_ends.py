@@ -34,7 +34,7 @@ TopicPartition: TypeAlias = tuple[str, int]
 Bounds: TypeAlias = tuple[int, int]
 """A log start offset (inclusive) and a high watermark (exclusive)."""
 Report: TypeAlias = tuple[int, int, int]
-"""(log start offset, high watermark, `Partition.skipped_offsets`): the inputs of `lag_of`."""
+"""(log start offset, high watermark, bit mask of the recent markers and aborted records)."""
 NOT_LED: Final = -1
 
 

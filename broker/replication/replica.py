@@ -76,7 +76,7 @@ class PartitionHost(Protocol):
 
     @property
     def sends_placeholders(self) -> bool:
-        """Whether all followers understand DAMAGED, the frame sent in place of damaged batches."""
+        """Whether all followers understand the placeholder that is sent for damaged batches."""
         ...
 
     def log_diverged(self, partition: Replica) -> None:
@@ -158,8 +158,8 @@ class Replica:
         self._appended_markers: tuple[MissedMarker, ...] = ()
         self.is_unmatched = False
         """True if this replica has not been in sync since an election that may have lost records.
-        It must then not truncate its log to match the leader's, because even records above its high
-        watermark may be committed (SAFETY rule 22)."""
+        Even records above its high watermark may then be committed. If the leader lacks them, the
+        log is kept in a renamed folder instead of being truncated (SAFETY rule 22)."""
         self.resent_batch: bytes | None = None
         """A producer's retry of a batch that is damaged on disk, kept for the repair."""
         self.throttled = NOT_THROTTLED

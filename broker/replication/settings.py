@@ -61,7 +61,7 @@ class ReplicationSettings:
     log_dirs_rate: int = run_time_setting(ALTER_LOG_DIRS_RATE)
     tail_bytes: int = 32 * MEBIBYTE
     idle_ms_max: int = 10_000
-    """A stream without partitions is closed after this time."""
+    """A follower closes a stream once it has had no partitions on it for this long."""
     reconnect_ms_min: int = 50
     reconnect_ms_max: int = 500
     handshake_ms_max: int = 5_000
@@ -76,8 +76,9 @@ class ReplicationSettings:
     def silence_ms_max(self) -> int:
         """How long a follower may be unresponsive before it leaves the ISR (health/peer_watch.py).
 
-        If min.insync.replicas can be met by the unresponsive followers alone, but not without them,
-        the leader assumes that it is isolated and hands the leadership to one of them.
+        The leader assumes that it is isolated if at least min.insync.replicas followers are
+        unresponsive and the rest of the ISR is below that minimum. It then hands the leadership to
+        one of those followers.
 
         This time should be well below replica.lag.time.max.ms. Otherwise an isolated leader would
         first remove its followers from the ISR for lagging, and have none to hand over to.

@@ -1,7 +1,7 @@
 """Caches the newest batches, so that readers who keep up need no index look-up or file read.
 
 `Tail` keeps batches until they are sent to the followers. `RecentBatches` keeps small batches for
-consumers, for FRESH_MS. Both share one memory limit.
+consumers, for one second after their append. Both share one memory limit.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ class RecentBatches:
 
 
 class Tail:
-    """A leader's newest batches, cached for its followers. No batch in between is missing."""
+    """A contiguous run of a leader's newest batches, cached for its followers."""
 
     __slots__ = ("_bases", "_budget", "_chunks", "_ends", "_size")
 

@@ -1,7 +1,7 @@
-"""Serves topics with records in the archive (object storage) if `ottla.archive.url` is not set.
+"""The fallback for a broker that has tiered topics but no `ottla.archive.url` setting.
 
 The missing setting is an operator's mistake. The broker deletes no records of these topics and
-serves the records on its own disks. Requests for archived records get a retriable error.
+serves the records on its own disks. Requests for records in object storage get a retriable error.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The follower's end of a replication stream.
 
-A follower has two streams to a leader. The *catch-up stream* carries the partitions that are far
-behind or throttled, and the *in-sync stream* carries all others.
+A *stream* is a connection on which a leader pushes the batches of the partitions to which a
+follower has *subscribed*. A follower has two streams to a leader. The *catch-up stream* carries the
+partitions that are far behind or throttled, and the *in-sync stream* carries all others.
 """
 
 from __future__ import annotations
@@ -61,10 +62,9 @@ class FollowerSession:
     A throttled replica (KIP-73) delays its acknowledgements while it catches up. The leader limits
     each partition's unacknowledged bytes, so only that partition slows down.
 
-    - `wake` schedules a call of `next_message`, and `flush` calls it at once.
-    - `elsewhere` moves a partition between the in-sync and catch-up streams.
-    - `requests` yields ascending request numbers, shared by both streams.
-    - `throttle` is shared by all streams of this broker.
+    The callback `wake` schedules sending the next message, and `flush` sends it at once.
+    `elsewhere` moves a partition to the other of the two streams. `requests` yields ascending
+    request numbers for both streams. `throttle` is shared by all streams of this broker.
     """
 
     def __init__(
@@ -88,9 +88,8 @@ class FollowerSession:
         self._wake = wake
         self._flush = flush
         self._lone: FollowedPartition | None = None
-        """The partition whose append the disk writer is trying to write immediately
-        (`write_if_alone`). If the write completes during that call, the acknowledgement is sent at
-        once, since there is no other write to acknowledge in the same message."""
+        """Set to a partition while its new batches are offered to the disk for an immediate write.
+        The in-sync stream acknowledges such a write at once, since no other write is pending."""
         self._followed: dict[PartitionKey, FollowedPartition] = {}
         self._requests: dict[int, FollowedPartition] = {}
         self._streaming: dict[int, FollowedPartition] = {}

@@ -1,9 +1,8 @@
 """Connects a follower to its leaders, and reconnects after failures.
 
-Each connection has a new FollowerSession, which subscribes to all followed partitions again.
-
-A follower has two streams to a leader. The *catch-up stream* carries the partitions that are far
-behind or throttled, and the *in-sync stream* carries all others.
+A *stream* is a connection on which a leader pushes the batches of the partitions to which a
+follower has *subscribed*. A follower has two streams to a leader. The *catch-up stream* carries the
+partitions that are far behind or throttled, and the *in-sync stream* carries all others.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ SILENT_KEEPALIVES_MAX = 10
 
 
 class FollowerStream:
-    """Maintains one stream to a leader.
+    """Maintains one stream to a leader, and subscribes to its partitions on each new connection.
 
     `address` returns the leader's address, and `broker_epoch` this broker's epoch. Each returns
     None while its value is unknown. See FollowerSession for `requests`, `elsewhere` and `throttle`.
@@ -100,7 +99,7 @@ class FollowerStream:
             self._wanted.clear()
 
     def keep_open(self) -> None:
-        """Connect even without partitions to follow, and stay connected for `idle_ms_max`."""
+        """Connect even without partitions to follow, and restart the stream's idle time-out."""
         self._used_ms = self._clock.now_ms()
         self._wanted.set()
 
@@ -319,7 +318,7 @@ class FollowerStreams:
         return stream
 
     def keep_open(self, leader_id: int) -> None:
-        """Keep an in-sync stream to `leader_id` open for `idle_ms_max`, even without partitions."""
+        """Open the in-sync stream to `leader_id` even if unused, and restart its idle time-out."""
         self._stream_to(leader_id, catch_up=False).keep_open()
 
     def take_silence(self, leader_id: int) -> bool:

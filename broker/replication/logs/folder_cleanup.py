@@ -61,7 +61,7 @@ def fate_of(state: ClusterState, node_id: int, topic_id: Uuid, index: int) -> Fa
 
 
 class FolderCleanup:
-    """Scans for unused folders and cleans them up whenever `is_due` is set."""
+    """Scans for unused folders and cleans them up whenever its event `is_due` is set."""
 
     def __init__(self, node_id: int, metadata: MetadataCache, unused: UnusedFolders) -> None:
         self.is_due = asyncio.Event()

@@ -20,7 +20,7 @@ class LeavingLogs:
 
     def __init__(self, logs: LogManager, clean_up: Callable[[], object]) -> None:
         self.on_kept: Callable[[Log, bool], object] | None = None
-        """Called with the arguments of `keep` for each log that stays open."""
+        """Called for each kept log, with True if a new replica copied the leader's whole log."""
         self._logs = logs
         self._clean_up = clean_up
         self._kept: dict[PartitionKey, Log] = {}

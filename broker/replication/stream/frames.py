@@ -59,7 +59,7 @@ high watermark and log start offset. Whole record batches follow."""
 _ACKNOWLEDGEMENT = struct.Struct(HEADER.format + OFFSET_BODY.format[1:])
 _DATA_HEADER = struct.Struct(HEADER.format + DATA_PREFIX.format[1:])
 _NO_EPOCH = -1
-"""The wire value of `last_epoch` for an empty log."""
+"""Sent as the leader epoch of a follower's last record if its log is empty."""
 
 
 @dataclass(frozen=True, slots=True)
