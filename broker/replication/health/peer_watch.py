@@ -1,22 +1,21 @@
 """Detects broken connections to live brokers, long before their replicas count as lagging.
 
-Leaders send keep-alive messages and followers respond. A broker from which nothing arrives within
-the time-out `silence_ms_max` is *silent*.
+Leaders send keep-alive messages and followers respond. A follower is *silent* once it has sent
+nothing for `ReplicationSettings.silence_ms_max`. A leader is silent after half that time.
 
 - A silent follower leaves the ISRs of the partitions that this broker leads. If min.insync.replicas
   can be met by the silent followers alone, but not without them, this broker hands the leadership
   to one of them instead (state/isr_change.py).
 - A silent leader is reported to the operator, and this broker keeps reconnecting.
 - A silent leader may also follow partitions that this broker leads. If it is the preferred leader
-  of such a partition, it is not added to that ISR. Otherwise it would be elected, fail to reach its
-  followers and give up the leadership, again and again.
+  of such a partition, it is not added to that ISR. Otherwise it would be elected, be unreachable
+  for its followers and give up the leadership, again and again.
 
 Silence is measured per broker, not per partition, and excludes time in which this process is paused
 or overloaded. The time-out restarts when the peer registers again, and a follower's time-out also
 restarts with each new leader epoch.
 
-Silence changes ISRs only from metadata.version 27 on, because older followers send nothing while
-idle.
+Silence changes ISRs only from metadata.version 27 on: older followers send nothing while idle.
 """
 
 from __future__ import annotations
@@ -45,8 +44,8 @@ TICK_MS = 250
 class PeerWatch:
     """Tracks for how long each other broker has not responded.
 
-    `is_opening` returns whether this broker is still opening logs. Meanwhile this broker stays
-    connected to all live brokers, so that no leader considers it unresponsive.
+    `is_opening` returns whether this broker is still opening logs. Until they are open, it stays
+    connected to all live brokers, so that no leader considers it silent.
     """
 
     def __init__(
@@ -67,7 +66,7 @@ class PeerWatch:
         self._is_opening = is_opening
         self._counted_ms = 0
         """The clock for time-outs. It advances by TICK_MS per tick, even if the tick is late, so
-        that a pause of this process does not make other brokers look unresponsive."""
+        that a pause of this process does not make other brokers look silent."""
         self._broker_epochs: dict[int, int] = {}
         """The epochs of the other brokers that are neither fenced nor shutting down."""
         self._follower_heard_ms: dict[int, int] = {}
@@ -79,7 +78,7 @@ class PeerWatch:
         connect (see `on_leader`)."""
 
     def on_leader(self, partition: Replica) -> None:
-        """Give a new leader's followers time to connect before they can count as unresponsive."""
+        """Give a new leader's followers time to connect before they can count as silent."""
         key = (partition.topic_id, partition.index)
         self._new_leaderships[key] = self._counted_ms
         self._new_leaderships.move_to_end(key)
@@ -108,7 +107,7 @@ class PeerWatch:
             await self.tick()
 
     async def tick(self) -> None:
-        """Update which brokers are unresponsive, and pass that to the partitions led here."""
+        """Update which brokers are silent, and pass that to the partitions led here."""
         self._counted_ms += TICK_MS
         self._note_registrations()
         has_leader_news = self._watch_leaders()
@@ -147,7 +146,7 @@ class PeerWatch:
         return silent != before
 
     def _watch_followers(self) -> bool:
-        """Update the set of unresponsive followers, and return whether it has a new member."""
+        """Update the set of silent followers, and return whether it has a new member."""
         is_enabled = rules_of(self._metadata.state) >= 27
         heard = self._service.take_heard()
         silent = set()

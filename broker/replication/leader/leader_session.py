@@ -34,8 +34,8 @@ from storage.vfs import NotCached, from_cache
 logger = logging.getLogger(__name__)
 
 COLD_READS_MAX = 4
-"""The limit on concurrent disk reads per stream. Each reads up to `message_bytes`, or one larger
-batch."""
+"""The limit on concurrent disk reads per stream. Each reads up to one message's worth of data, or
+one larger batch."""
 
 
 class LeaderSession:
@@ -43,8 +43,8 @@ class LeaderSession:
 
     The session responds to a follower's SUBSCRIBE requests, and packs the batches of many
     partitions into each message. It moves partitions between the follower's in-sync and catch-up
-    streams (SAFETY rule 11). When the session ends, the leader forgets the follower's offsets (rule
-    10).
+    streams (tests/SAFETY.md, rule 11). When the session ends, the leader forgets the follower's
+    offsets (rule 10).
 
     A session serves at most `subscriptions_max` partitions. A partition's unacknowledged data is
     limited to `partition_credit_bytes` plus one batch. send_queue.py limits the stream as a whole.
@@ -265,12 +265,12 @@ class LeaderSession:
 
     @property
     def is_gathering(self) -> bool:
-        """Whether data is held back for batching. If so, the caller must call `next_message` again
-        after ARRIVAL_MS_MAX."""
+        """Whether the last `next_message` call held data back for batching. If so, the caller must
+        call it again 20 ms later (ARRIVAL_MS_MAX in send_queue.py)."""
         return self._queue.is_gathering
 
     def next_message(self) -> list[Buffer] | None:
-        """Return the next message, if any. It has at most `message_bytes` plus one batch."""
+        """Return the next message, if any. It can exceed the configured size by one batch."""
         parts: list[Buffer] = []
         if self._control:  # first, since SUBSCRIBED must precede its DATA
             self._add_control(parts)

@@ -40,7 +40,7 @@ SHARED_BYTES_PER_MS: Final = 256 * 1024
 
 A large frame is sent only while the stream's unacknowledged bytes are below this value times the
 shortest round-trip time. A high-latency link thus gets a higher limit and stays busy. The limit
-applies for SHARED_MS after each small frame.
+applies for one second (SHARED_MS) after each small frame.
 """
 THROTTLED_BYTES_MIN = 64 * 1024
 THROTTLED_SHARE_MS = 200
@@ -56,8 +56,9 @@ class Gathering:
     """Holds small batches back to send them together, as in Nagle's algorithm (RFC 896).
 
     Each message has a high fixed cost. While a message is unacknowledged, new data therefore waits
-    until GATHER_BYTES have collected or ARRIVAL_MS_MAX has passed. Waiting longer would leave the
-    followers idle. If all earlier data is acknowledged, new data is sent at once.
+    until GATHER_BYTES have collected or ARRIVAL_MS_MAX has passed since that message was sent.
+    Waiting longer would leave the followers idle. If all earlier data is acknowledged, new data is
+    sent at once.
     """
 
     __slots__ = ("_awaited", "_bytes", "_is_full", "_sent_ms")
@@ -154,7 +155,7 @@ class SendQueue:
         self._slow: deque[Subscription] = deque()
         self._large: deque[Subscription] = deque()
         self._deferred: dict[Subscription, None] = {}
-        """Subscriptions whose data is held back until their `gather_until_ms`, oldest first."""
+        """Subscriptions whose data is held back for batching, longest-waiting first."""
         self._shared_until_ms = 0
         self._round_trip_ms = ROUND_TRIP_MS_MAX
         self._throttled: deque[Subscription] = deque()
@@ -163,8 +164,8 @@ class SendQueue:
         self.throttled_in_flight_bytes = 0
         self.slow_in_flight_bytes = 0
         self.is_gathering = False
-        """Whether data is held back for batching. If so, the caller must call `send` again after
-        ARRIVAL_MS_MAX."""
+        """Whether the last `send` call held data back for batching. If so, the caller must call it
+        again ARRIVAL_MS_MAX later."""
 
     # ---- waiting
 
@@ -197,9 +198,9 @@ class SendQueue:
     def add_or_gather(self, subscription: Subscription) -> None:
         """Queue a subscription, or hold its data back for batching if no acks=all producer waits.
 
-        The data is held until the partition's previous frame is acknowledged. A late
-        acknowledgement (LATE_MS) indicates a busy broker. The data is then held for the full
-        ARRIVAL_MS_MAX, since fewer messages leave the broker more time for producers.
+        The data is held until the partition's previous frame is acknowledged. If the
+        acknowledgement is late (LATE_MS), the data is held until ARRIVAL_MS_MAX after that frame
+        was sent: fewer messages leave a busy broker more time for producers.
         """
         if (
             subscription.partition.feed.awaited_end_offset > subscription.position

@@ -1,6 +1,6 @@
 """Accepts replication streams on the leader, and runs a LeaderSession for each.
 
-The follower's first message must arrive within `handshake_ms_max` and name this cluster and broker.
+Within 5 s of opening a stream, the follower must send a message that names this cluster and broker.
 Otherwise the stream is refused before any data is sent or state is kept.
 
 A follower opens at most one stream of each *kind*. The *catch-up stream* carries the partitions

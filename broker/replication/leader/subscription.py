@@ -27,11 +27,11 @@ FAR_BYTES = 16 * 1024 * 1024
 """A follower outside the ISR moves to the catch-up stream if it lags by more than this. Such a
 backlog is more than a stream may have in flight, and more than the leader keeps in memory."""
 NEAR_BYTES = 4 * 1024 * 1024
-"""A follower on the catch-up stream returns to the in-sync stream once it lags by at most this."""
+"""An unthrottled follower returns to the in-sync stream once it lags by at most this."""
 THROTTLED_NEAR_BYTES = 64 * 1024
 """A throttled follower that lags by more than this moves to the catch-up stream, where throttling
-delays no commits. After it has caught up and returned to the in-sync stream, the higher limit
-NEAR_BYTES applies."""
+delays no commits. After it has caught up and returned to the in-sync stream, it moves again only if
+it lags by more than NEAR_BYTES."""
 
 
 class SubscriptionStream(Protocol):
@@ -52,8 +52,8 @@ class Subscription:
     """The leader's state for sending one partition to one follower.
 
     Nothing is sent until `admit` has verified that the follower's log is a prefix of the leader's.
-    The subscription then reads batches, reports the follower's progress to the state machine, and
-    chooses the in-sync or catch-up stream (SAFETY rule 11). LeaderSession decides when it sends.
+    The subscription then reads batches, reports the follower's progress to PartitionMachine, and
+    chooses which stream to use (tests/SAFETY.md, rule 11). LeaderSession decides when it sends.
 
     `position` is the next offset to send. Methods that use the log can raise KAFKA_STORAGE_ERROR.
     """
@@ -96,7 +96,7 @@ class Subscription:
         self.follower_id = follower_id
         self.position = position
         self.in_flight: deque[tuple[int, int, int]] = deque()
-        """Unacknowledged frames, oldest first: (end offset, bytes, time sent)."""
+        """Unacknowledged *frames* (sent batches), oldest first: (end offset, bytes, time sent)."""
         self.in_flight_bytes = 0
         self.gathered_bytes = 0
         """Bytes appended to the leader's log since the last frame was sent."""
@@ -104,8 +104,8 @@ class Subscription:
         """Data may be held back for batching until this time, unless an acks=all producer waits."""
         self.queued = False
         self.large = False
-        """Whether the last frame, or an append since then, had at least LARGE_BYTES. If so, other
-        partitions send first."""
+        """Whether the last frame, or an append since then, had at least 128 KiB (LARGE_BYTES in
+        send_queue.py). If so, other partitions send first."""
         self.slow = False
         """Whether the follower's disk is slow."""
         self.throttled = False

@@ -1,7 +1,7 @@
 """Tracks the requests that wait for the high or the low watermark. No I/O.
 
 A waiter is released once the watermark is at or above its offset. Waiters need no leader epoch,
-because a change of epoch fails all waiters (SAFETY rule 8).
+because a change of epoch fails all waiters (tests/SAFETY.md, rule 8).
 """
 
 from __future__ import annotations

@@ -27,16 +27,16 @@ HEALTHY_MIN: Final = 2
 disks remain, and at least `min.insync.replicas`."""
 
 WINDOW_SAMPLES: Final = 6
-"""A disk's delay is the maximum of this many recent samples (1.5 s). An idle disk is measured only
-once per second, so the window must be longer than 1 s."""
+"""A disk's delay is the maximum of this many recent samples (1.5 s). An idle disk gets a test write
+only once per second, so the window must be longer than 1 s."""
 LASTING_SAMPLES: Final = 16
 RECOVERY_MS_MIN: Final = 10_000
 RECOVERY_MS_MAX: Final = 320_000
 """A disk that was slow for 4 s must stay fast for a recovery time before its replicas may rejoin
 the ISR. This is the longest recovery time.
 
-The recovery time starts at RECOVERY_MS_MIN and doubles with each relapse. It is reset once the disk
-has been fast for twice RECOVERY_MS_MAX.
+The recovery time starts at 10 s (RECOVERY_MS_MIN) and doubles with each relapse. It is reset once
+the disk has been fast for twice RECOVERY_MS_MAX.
 """
 STUCK_SAMPLES: Final = 60
 """If one disk operation lasts this many samples (15 s), the broker reports the disk as full, so

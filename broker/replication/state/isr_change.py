@@ -1,7 +1,7 @@
-"""Decides which ISR change a leader proposes (SAFETY rule 5, KIP-841, KIP-903). No I/O.
+"""Decides which ISR change a leader proposes (tests/SAFETY.md, rule 5, KIP-841, KIP-903). No I/O.
 
 A follower joins once it has reached the high watermark and the start of the leader epoch. It leaves
-if it has not caught up for `replica_lag_ms_max`, cannot append, or is *silent* (has stopped
+if it has not caught up for replica.lag.time.max.ms, cannot append, or is *silent* (has stopped
 responding). Removals have priority, because they can unblock the high watermark.
 
 A member also leaves if its disk has been far slower than the others' for some seconds
@@ -131,9 +131,8 @@ def _may_join(
 
     It must have caught up recently, or the next tick would remove it again.
 
-    The preferred leader joins only if this broker can also connect to it as a follower. Otherwise
-    the preferred leader would be elected, be unreachable for its followers and resign, over and
-    over.
+    The preferred leader may not join while this broker's attempts to replicate from it get no
+    response. It would be elected, be unreachable for its followers and resign, over and over.
     """
     end = follower.log_end_offset
     return (

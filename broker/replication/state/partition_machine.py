@@ -3,7 +3,7 @@
 Invariants, checked by property tests:
 
 - The high watermark never falls within a leader epoch. It does not advance while the ISR is smaller
-  than min(min.insync.replicas, replication factor) (SAFETY rule 6).
+  than min(min.insync.replicas, replication factor) (tests/SAFETY.md, rule 6).
 - It advances only to an offset that the whole maximal ISR has reached (SAFETY rule 5).
 - At most one ISR change is pending. It never times out, but stays pending until the controller
   responds or metadata with a higher partition epoch arrives.
@@ -459,7 +459,7 @@ class PartitionMachine:
         return effects
 
     def on_disk_delay(self, replica: int, delay: DiskDelay) -> None:
-        """Record the disk delay of the leader or a follower, for the next ISR check."""
+        """Record how long the leader's or a follower's disk writes take, for the next ISR check."""
         if replica == self.node_id:
             self._own_disk = delay
         elif (follower := self.followers.get(replica)) is not None:
@@ -649,7 +649,7 @@ class PartitionMachine:
             effects.append(ProposeIsr(pending.change))
 
     def _find_slow(self, facts: IsrFacts, now_ms: int) -> int | None:
-        """Return an ISR member whose disk has stayed far slower than others for LEAVE_AFTER_MS."""
+        """Return an ISR member whose disk has stayed far slower than the others' for 5 s."""
         before, since_ms = self._slow_since_ms or {}, {}
         for member in facts.members:
             disk = self._own_disk if member == self.node_id else self.followers[member].disk
