@@ -46,7 +46,7 @@ from broker.shares.state.interfaces import ShareKey
 from controller.bounds import check_count
 from controller.state import ALL_BROKERS, CLIENT_METRICS, GROUP, TOPIC
 from ottla.core.accounts import USERS
-from ottla.core.archive_names import MIRROR_SETTING
+from ottla.core.archive_names import MIRROR_SETTING, RETENTION_SUSPENDED
 from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS
 from ottla.core.config_spec import ConfigType
 from ottla.core.deleted_topics import LISTING
@@ -312,6 +312,9 @@ def _describe(
     ):
         copy = state.mirrored_topics[state.topic_ids[name]]
         entries.append(of_report(MIRROR_SETTING, f"{copy.state} {copy.link}"))
+    is_restored = kind == TOPIC and state.topic_ids[name] in state.restores
+    if is_restored and (names is None or RETENTION_SUSPENDED in names):
+        entries.append(of_report(RETENTION_SUSPENDED, "true"))
     return entries
 
 

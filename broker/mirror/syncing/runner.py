@@ -78,7 +78,7 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
         notes.append(f"Records cannot be copied: {lacks_right('Read', listed(forbidden))}.")
     if not found.found:
         notes.append("The source has no topic on which the link's user has the right Describe.")
-    notes += plan.notes.sentences()
+    notes += [*plan.notes.sentences(), *plan.retention_notes.sentences()]
     if link.syncs_groups:
         notes += await source.call(note_hidden_groups)
         with contextlib.suppress(TimeoutError), contextlib.closing(Source(link)) as own:
@@ -183,7 +183,10 @@ class LinkRunner:
     def notes(self) -> list[str]:
         remedy = "Before the promotion, delete a group here to have it follow the source again."
         kept = [f"{one} {remedy}" for one in _kept(self.groups)]
-        return [*self._plan.notes.sentences(), *self._rights_notes.sentences(), *kept]
+        return [*self._plan.notes.sentences(), *self._promotion_notes(), *kept]
+
+    def _promotion_notes(self) -> list[str]:
+        return [*self._plan.retention_notes.sentences(), *self._rights_notes.sentences()]
 
     async def run(self) -> None:
         try:
@@ -214,7 +217,7 @@ class LinkRunner:
         if self._partition_counts(topics) != before:
             faults.append("a topic has just changed at the source; try again")
         groups, link = CopiedGroups(), self._context.link(self._name)
-        notes = [*self._rights_notes.sentences()]
+        notes = self._promotion_notes()
         if link.syncs_groups and topics and not faults:
             async with self._groups_lock:
                 notes += await self._source("groups").call(note_hidden_groups)

@@ -22,6 +22,7 @@ from ottla.client.configs import ResourceKind
 from ottla.client.errors import protocol_error, sentence
 from ottla.client.model import TopicDescription
 from ottla.core.acls import Operation
+from ottla.core.archive_names import RETENTION_SUSPENDED
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
 from ottla.core.slicing import paced
@@ -74,6 +75,11 @@ class SourceSettings:
     values: Mapping[str, str]
     own: Collection[str] = ()
 
+    @property
+    def is_retention_suspended(self) -> bool:
+        """A restored topic keeps expired records until it is released. So must its copy."""
+        return RETENTION_SUSPENDED in self.values
+
 
 @dataclass(slots=True)
 class TopicPlan:
@@ -86,6 +92,8 @@ class TopicPlan:
     errors: dict[str, str] = field(default_factory=dict)
     """Copies that cannot follow at present."""
     notes: Notes = field(default_factory=Notes)
+    retention_notes: Notes = field(default_factory=Notes)
+    """Notes that a promotion reports too."""
 
 
 def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescription) -> bool:
@@ -159,7 +167,7 @@ def followed_settings(
     if (bound := values.pop(_FORMER_TIMESTAMP_BOUND, None)) is not None:  # before KIP-937
         values = dict.fromkeys(_TIMESTAMP_BOUNDS, bound) | values
     for key in _RETENTION:  # Kafka reads every negative number as "no limit"
-        if topic_config_fault(key, values.get(key, "")):
+        if source.is_retention_suspended or topic_config_fault(key, values.get(key, "")):
             values[key] = "-1"
     differing = [key for key in _SET_IF_DIFFERENT if values.get(key) != defaults[key]]
     settings = {}
@@ -343,6 +351,12 @@ class TopicSync:
                 )
         if factor < _replication_factor(topic):
             notes.add(f"The replication factor is {factor}, lower than at the source: {{}}.", name)
+        if not isinstance(settings, str) and settings.is_retention_suspended:
+            plan.retention_notes.add(
+                "These topics await 'ottla backup release' at the source, so their copies have "
+                "unlimited retention. If you open them for writes first, set their retention: {}.",
+                name,
+            )
         if not isinstance(settings, str) and is_tiered(settings.values) and not is_tiered(own):
             notes.add(
                 "These topics are tiered at the source. Here all their records are on the brokers' "

@@ -7,12 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.core.errors import OttlaError
 from ottla.core.mirror import STOPPED
 from tests.support.archive.restores import restore
 from tests.support.archive.tiered_topics import EARLIEST_LOCAL, SETTINGS, fill, offset_of
 from tests.support.archive.twins import Twin, objects
 from tests.support.cluster.operating import log_directory
+from tests.support.http import web
 from tests.support.kafka.kafka_traffic import producer
 from tests.support.mirror.pair import Pair, Side
 from tests.support.storage.rot import flip, replica_folder
@@ -82,6 +84,33 @@ def test_a_restored_standby_has_neither_the_link_nor_its_password(tmp_path: Path
             assert admin.list_mirrors() == []
             assert new.observer.write(topic, ["own"]) == [1]
             assert values(new, topic) == [b"copied", b"own"]
+
+
+def test_the_copy_of_a_restored_topic_has_no_retention_until_the_release(tmp_path: Path) -> None:
+    limits = {"retention.ms": "3600000", "retention.bytes": "1000000"}
+    with Side(1, archive=tmp_path) as source, Side(1) as target, target.admin() as admin:
+
+        def retention(name):
+            entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, name), [*limits])
+            return {one.name: one.value for one in entries}
+
+        topic = source.fresh_topic(partitions=1, settings=limits)
+        source.observer.write(topic, ["old"])
+        back_up(source)
+        for name in ("held", "released"):
+            restore(source, topic=topic, new_name=name)
+        with web.client(source, 1) as http:
+            assert http.get("/console/topics/held/settings").is_success
+        pair = Pair(source, target)
+        pair.create(LINK)
+        pair.wait_copied("held", "released")
+        assert retention("released") == dict.fromkeys(limits, "-1")
+        with source.admin() as source_admin:
+            source_admin.release_restores(["released"])
+        report = target.well("mirror", "promote", LINK, "--yes")
+        assert "set their retention: held." in " ".join(report.output.split())
+        assert retention("held") == dict.fromkeys(limits, "-1")
+        assert retention("released") == retention(topic) == limits
 
 
 def test_restores_keep_the_producers_of_both_clusters_apart(pair: Pair) -> None:
