@@ -74,7 +74,11 @@ class Connection:
             options.pop("cluster", None)
             options["bootstrap"] = chosen
         local = target.local_settings(target.data_folder())
-        found, _ = target.choose(options, from_variables(os.environ), local, target.named_cluster)
+        found, is_local = target.choose(
+            options, from_variables(os.environ), local, target.named_cluster
+        )
+        if is_local and (conflict := target.address_conflict(target.data_folder())):
+            logger.warning("the app may use the wrong cluster: %s", conflict)
         self.bootstrap = found.get("bootstrap", target.DEFAULT_BOOTSTRAP)
         self._settings: dict[str, Any] = {
             **_COMMON,

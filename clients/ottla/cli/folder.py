@@ -36,7 +36,7 @@ def existing_cluster(data: Path) -> LocalCluster:
 
 
 def chosen_cluster(
-    context: typer.Context, data: Path, bootstrap: str | None
+    context: typer.Context, data: Path, bootstrap: str | None, *, check_address: bool = True
 ) -> tuple[LocalCluster | None, Target]:
     """The cluster to show or check: the one in the folder, or None, and how to connect to it.
 
@@ -45,7 +45,7 @@ def chosen_cluster(
     """
     source = context.get_parameter_source("data")
     is_typed = source is not None and source.name == "COMMANDLINE"
-    target = find_target(bootstrap, data if is_typed else None)
+    target = find_target(bootstrap, data if is_typed else None, check_address=check_address)
     if not target.is_local or not IS_POSIX:
         return None, target
     if not is_typed and not (data / STATE_FILE).exists():

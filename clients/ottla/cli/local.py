@@ -90,7 +90,8 @@ def down(
     out = console()
     count = "1 broker" if len(running) == 1 else f"{len(running)} brokers"
     stopped = f"{count} stopped" if running else "no broker was running"
-    kept = f"{data} is deleted" if delete else f"the data stays in {data}"
+    deleted = f"the cluster in {data}" if data.exists() else data
+    kept = f"{deleted} is deleted" if delete else f"the data stays in {data}"
     out.print(f"{stopped}; {kept}.", soft_wrap=True, markup=False)
     if delete and elsewhere:
         places = ", ".join(map(str, elsewhere))
@@ -212,7 +213,7 @@ def doctor(
     from ottla.tools.local.doctor import diagnose, load_hints
     from ottla.tools.local.health import observe_for_doctor
 
-    cluster, target = chosen_cluster(context, data, bootstrap)
+    cluster, target = chosen_cluster(context, data, bootstrap, check_address=False)
     facts = observe_for_doctor(target.bootstrap, cluster, target.security, http or ())
     health = diagnose(facts)
     diagnosis = with_checklist(health, facts, is_production=production)

@@ -17,6 +17,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import socket
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -25,6 +26,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ottla.core.errors import ConfigError
+from ottla.core.operating_system import IS_POSIX, is_locked, process_started
 
 if TYPE_CHECKING:
     from ottla.client.cluster_settings import ClusterSettings
@@ -48,9 +50,12 @@ class Target:
     """Whether it was chosen as the cluster of the folder."""
 
 
-def find_target(bootstrap: str | None = None, data: Path | None = None) -> Target:
+def find_target(
+    bootstrap: str | None = None, data: Path | None = None, *, check_address: bool = True
+) -> Target:
     """The target of a command with this `--bootstrap`. `data` is the folder that the command line
-    names, which comes before a cluster that variables name."""
+    names, which comes before a cluster that variables name. With `check_address`, an
+    `address_conflict` of the folder's cluster raises ConfigError."""
     from ottla.client.cluster_settings import from_variables, security_of
 
     options = typed.copy()
@@ -60,9 +65,10 @@ def find_target(bootstrap: str | None = None, data: Path | None = None) -> Targe
     if data is not None:
         variables.pop("cluster", None)
         variables.pop("bootstrap", None)
-    settings, is_local = choose(
-        options, variables, local_settings(data or data_folder()), named_cluster
-    )
+    folder = data or data_folder()
+    settings, is_local = choose(options, variables, local_settings(folder), named_cluster)
+    if is_local and check_address and (conflict := address_conflict(folder)):
+        raise ConfigError(conflict)
     security = security_of(settings, _ask_password, warn_once)
     return Target(settings.get("bootstrap", DEFAULT_BOOTSTRAP), security, is_local)
 
@@ -107,6 +113,39 @@ def local_settings(folder: Path) -> ClusterSettings:
     if isinstance(bootstrap, str) and bootstrap:
         settings["bootstrap"] = bootstrap  # 'ottla up --port' can change it
     return settings
+
+
+def address_conflict(folder: Path) -> str | None:
+    """A message if the folder's cluster is stopped while another program listens at its address.
+
+    Local clusters have the same ports by default, and a copied folder has the same cluster id too.
+    Only the processes show whether a client would reach this folder's cluster.
+    """
+    if not IS_POSIX:
+        return None
+    try:
+        state = json.loads((folder / STATE_FILE).read_text(encoding="utf-8"))
+        inode = folder.stat().st_ino
+        is_alive = any(process_started(pid) == started for _, pid, started in state["processes"])
+        if is_alive and state.get("folder", inode) == inode:
+            return None
+        address = next(filter(_accepts_connections, state["bootstrap"].split(",")), None)
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        return None
+    # A node that was started by hand, or in a container, is known only by its locks.
+    if address is None or any(map(is_locked, folder.glob("node-*/*/*lock"))):
+        return None
+    return (
+        f"the cluster in {folder} is stopped, and another program listens at its address; to use "
+        f"that one, set OTTLA_BOOTSTRAP={address}. Otherwise stop it, and run 'ottla up'"
+    )
+
+
+def _accepts_connections(address: str) -> bool:
+    host, _, port = address.rpartition(":")
+    with contextlib.suppress(OSError), socket.create_connection((host, int(port)), timeout=1):
+        return True
+    return False
 
 
 def clusters_file() -> Path:

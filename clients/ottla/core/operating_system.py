@@ -291,6 +291,22 @@ def lock_file(descriptor: int, *, shared: bool = False, wait: bool = False) -> N
     _fcntl.flock(descriptor, kind if wait else kind | _fcntl.LOCK_NB)
 
 
+def is_locked(lock_file: Path) -> bool:
+    """Whether any process holds the flock, wherever it runs.
+
+    This takes the lock for a moment, and a node that starts in that moment fails. So ask only while
+    no node is about to start.
+    """
+    try:
+        with lock_file.open("rb") as file:
+            _fcntl.flock(file.fileno(), _fcntl.LOCK_SH | _fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    except OSError:
+        return False
+    return False
+
+
 def lock_byte(descriptor: int, position: int, *, release: bool = False) -> None:
     """Lock one byte of a file for this process. OSError: another process holds it."""
     kind = _fcntl.LOCK_UN if release else _fcntl.LOCK_EX | _fcntl.LOCK_NB

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import pytest
 
+from ottla.app.connection import Connection
 from ottla.tools.local.processes import process_started
 from tests.support.cluster.local_user import user as user
 from tests.support.cluster.shell import (
@@ -40,6 +41,28 @@ def one(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
     yield user
     user.well("down", "--delete")
     assert not (user.folder / ".ottla").exists()
+
+
+def test_a_copied_folder_does_not_change_the_cluster_at_its_address(one, user, monkeypatch, caplog):
+    one.well("topic", "create", "original")
+    shutil.copytree(
+        one.folder / ".ottla", user.folder / ".ottla", ignore=shutil.ignore_patterns("node-*")
+    )
+    assert "is stopped, and another program" in user.ottla("topic", "delete", "original").error
+    monkeypatch.setenv("OTTLA_DATA", str(user.folder / ".ottla"))
+    address = Connection("shop", None, {}).bootstrap
+    assert "may use the wrong cluster" in caplog.text
+    user.well("topic", "delete", "original", "--bootstrap", address)
+
+
+def test_commands_reach_a_node_whose_process_is_not_recorded(one):
+    path = one.folder / ".ottla/cluster.json"
+    recorded = path.read_text()
+    path.write_text(json.dumps({**json.loads(recorded), "processes": []}))
+    try:
+        one.well("topic", "list")
+    finally:
+        path.write_text(recorded)
 
 
 def test_the_life_of_a_cluster(user: User) -> None:
@@ -277,6 +300,7 @@ def test_a_node_whose_folder_was_deleted_returns_with_the_next_start(user: User)
     assert "ottla recover controller" in user.ottla("up", "--detach").error
 
     (user.folder / "node-3").rename(data / "node-3")
+    assert "run 'ottla up --detach'" in user.ottla("restart", "2").error
     assert "Node 2 had lost its metadata" in user.well("up", "--detach").output
     voters = user.well("quorum", "describe", "--json").json["voters"]
     assert [voter["node"] for voter in voters] == [1, 2, 3]

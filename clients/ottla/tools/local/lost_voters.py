@@ -18,22 +18,26 @@ _MARK: Final = "voter.mark"
 _JOINING: Final = "joining"
 
 
-def start_lost_voters(cluster: LocalCluster, *, tied: bool) -> None:
-    """Start each controller that has lost its metadata with --join. OttlaError if too few are left.
+def lost_voters(cluster: LocalCluster) -> list[int]:
+    """The controllers that have lost their metadata.
 
     A metadata.log.dir outside the cluster's folder may be a disk that is not mounted. Such a node
     reports that itself.
     """
     if "metadata.log.dir" in cluster.plan.settings:
-        return
-    voter_ids = [node.node_id for node in cluster.plan.voters]
-    lost = [
-        node_id
-        for node_id in voter_ids
-        if cluster.is_initialised(node_id) and not _mark(cluster, node_id).exists()
+        return []
+    return [
+        node.node_id
+        for node in cluster.plan.voters
+        if cluster.is_initialised(node.node_id) and not _mark(cluster, node.node_id).exists()
     ]
-    if 2 * len(lost) >= len(voter_ids):
-        source = "brokers" if len(lost) == len(voter_ids) else "controller"
+
+
+def start_lost_voters(cluster: LocalCluster, *, tied: bool) -> None:
+    """Start each lost voter with --join. OttlaError if too few voters are left."""
+    lost, voters = lost_voters(cluster), cluster.plan.voters
+    if 2 * len(lost) >= len(voters):
+        source = "brokers" if len(lost) == len(voters) else "controller"
         raise OttlaError(
             f"the metadata folder of node {', '.join(map(str, lost))} is missing; put it back, or "
             f"run 'ottla recover {source} --data {cluster.directory}', which shows its plan first. "

@@ -16,6 +16,7 @@ from pathlib import Path
 from ottla.core import operating_system
 from ottla.core.errors import OttlaError
 from ottla.core.operating_system import LOCKS_FILE as LOCKS_FILE
+from ottla.core.operating_system import is_locked as is_locked
 from ottla.core.operating_system import process_started as process_started
 
 _POLL_SECONDS = 0.02
@@ -186,22 +187,6 @@ def lock_holder(lock_file: Path) -> ProcessIdentity | None:
         if started is not None and pid in _holders(lock_file):
             return ProcessIdentity(pid, started)
     return None
-
-
-def is_locked(lock_file: Path) -> bool:
-    """Whether any process holds the flock, wherever it runs.
-
-    This takes the lock for a moment, and a node that starts in that moment fails. So ask only while
-    no node is about to start.
-    """
-    try:
-        with lock_file.open("rb") as file:
-            operating_system.lock_file(file.fileno(), shared=True)
-    except BlockingIOError:
-        return True
-    except OSError:
-        return False
-    return False
 
 
 def _holders(lock_file: Path) -> list[int]:

@@ -18,6 +18,7 @@ from ottla.core.errors import OttlaError
 from ottla.tools.local import parent_pipe
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.health import active_controller
+from ottla.tools.local.lost_voters import lost_voters
 
 HEALTHY_SECONDS_MAX = 15.0
 """How long a restart waits for the other nodes before it refuses to begin."""
@@ -52,6 +53,11 @@ def restart(
     done = Restarted()
     stopped = [one for one in chosen if cluster.process(one) is None]
     remaining = [one for one in chosen if one not in stopped]
+    if lost := sorted({*stopped} & {*lost_voters(cluster)}):
+        raise OttlaError(
+            f"the metadata folder of node {lost[0]} is missing; put it back, or run 'ottla up "
+            "--detach', which rebuilds the node from the others"
+        )
     for one in stopped:
         on_step(f"Starting node {one}")
         _start(cluster, one)
