@@ -3,13 +3,14 @@
 Leaders send keep-alive messages and followers respond. A follower is *silent* once it has sent
 nothing for `ReplicationSettings.silence_ms_max`. A leader is silent after half that time.
 
-- A silent follower leaves the ISRs of the partitions that this broker leads. If min.insync.replicas
-  can be met by the silent followers alone, but not without them, this broker hands the leadership
-  to one of them instead (state/isr_change.py).
+- A silent follower leaves the ISRs of the partitions that this broker leads.
+- This broker may be the one that is cut off. It assumes so if at least min.insync.replicas
+  followers are silent and the rest of the ISR is below that minimum. It then hands the leadership
+  to a silent follower (state/isr_change.py).
 - A silent leader is reported to the operator, and this broker keeps reconnecting.
-- A silent leader may also follow partitions that this broker leads. If it is the preferred leader
-  of such a partition, it is not added to that ISR. Otherwise it would be elected, be unreachable
-  for its followers and give up the leadership, again and again.
+- If this broker cannot fetch from a peer, it does not add that peer to the ISR of a partition whose
+  preferred leader the peer is. Once added, the peer would be elected, be unreachable for its
+  followers and give up the leadership, again and again.
 
 Silence is measured per broker, not per partition, and excludes time in which this process is paused
 or overloaded. The time-out restarts when the peer registers again, and a follower's time-out also

@@ -188,7 +188,7 @@ class Subscription:
 
     def progressed(self, log_end_offset: int) -> None:
         """Pass the follower's acknowledged offset to the state machine. Offsets on the catch-up
-        stream are ignored, so that acks=all never waits for a follower that is far behind."""
+        stream are ignored, so that a follower cannot join the ISR while it uses that stream."""
         if self.catch_up:
             return
         partition = self.partition
