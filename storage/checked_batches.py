@@ -6,8 +6,8 @@
     base offset              the end of the batch before; after a gap, the start of the next one
     leader epoch             the log's leader epochs; during recovery, the neighbours
 
-One fault cannot be seen: an offset that moves its batch within a gap of compaction, so that it
-overlaps no neighbour. Its records keep their content and their order.
+A walk cannot see one fault: an offset that moves its batch within a gap of compaction, so that it
+overlaps no neighbour. Its records keep their content and their order. saved_offsets.py finds it.
 
 The end of damage is found from the length of the damaged batch, or from a length that differs by
 one bit and fits the CRC. Otherwise the bytes are searched. A record's value may contain batches, so

@@ -6,6 +6,8 @@ The sparse indexes need no checksum: each entry repeats what a batch says.
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -18,11 +20,14 @@ from storage.checked_batches import CHUNK_BYTES, Batches, Damage, NoFile
 from storage.indexes import OffsetIndex, TimeIndex
 from storage.markers import is_abort
 from storage.replaying import marker_at
+from storage.saved_offsets import SavedOffsets
 from storage.segment import Segment
 from storage.vfs import VfsFile
 
 if TYPE_CHECKING:
     from storage.local_log import LocalLog
+
+logger = logging.getLogger(__name__)
 
 Reopen: TypeAlias = Callable[[VfsFile], VfsFile]
 
@@ -37,6 +42,8 @@ class _Piece:
     has_wrong_index: bool = False
     aborted: set[int] = field(default_factory=set)
     """The offsets of the abort markers whose records are in the piece too."""
+    moved: dict[int, int] = field(default_factory=dict)
+    """The right base offsets of batches that have moved within a gap, by position."""
 
 
 async def examine(log: LocalLog, offset: int, end_offset: int) -> None:
@@ -97,12 +104,16 @@ async def check_piece(
         batches = segment.batches(min(bytes_max // 4, CHUNK_BYTES))
         if segment.next_offset > log.written_end_offset or log.writes.has_slow_steps:
             await log.damage.in_thread(log.write_queued)
-        check = partial(_check, segment, batches, offset, bytes_max, reopen)
+        saved = SavedOffsets(log.vfs, segment.file_path(names.OFFSETS_SUFFIX), batches)
+        check = partial(_check, segment, batches, saved, offset, bytes_max, reopen)
         piece = await in_thread(check)
         if not _note(log, segment, changes, piece):
             return offset, piece.size
         if piece.damage and segment.sealed:
             segment.has_unchecked_entries = True
+        if piece.moved:
+            await _restore_offsets(log, segment, piece.moved)
+            return piece.next_offset, piece.size
         if piece.has_wrong_index:
             log.damage.note_damaged_index(f"an index of {segment.path}.log")
             log.damage.rebuild_indexes(segment)
@@ -114,6 +125,25 @@ async def check_piece(
         return offset, 0
     await log.damage.settled()
     return piece.next_offset, piece.size
+
+
+async def _restore_offsets(log: LocalLog, segment: Segment, moved: dict[int, int]) -> None:
+    file = segment.file
+
+    def write() -> None:
+        with contextlib.suppress(OSError):  # the next scrub tries again
+            for position, offset in moved.items():
+                file.pwrite(offset.to_bytes(8), position)
+                logger.warning("restored offset %d at byte %d of %s", offset, position, file.path)
+        segment.dirty = True
+
+    log.directory.damage_count += 1
+    log.queue_change(write)  # a truncation must not overtake it
+    await log.damage.in_thread(log.flush)
+    segment.changes += 1
+    # An earlier rebuild may have put the wrong offsets into the indexes.
+    log.damage.rebuild_indexes(segment)
+    await log.damage.settled()
 
 
 async def _check_transactions(
@@ -168,13 +198,15 @@ def _read(
     return piece
 
 
-def _check(segment: Segment, batches: Batches, offset: int, size: int, reopen: Reopen) -> _Piece:
+def _check(
+    segment: Segment, batches: Batches, saved: SavedOffsets, offset: int, size: int, reopen: Reopen
+) -> _Piece:
     if not isinstance(batches.file, NoFile):
         batches.file = reopen(batches.file)
     end_offset = batches.end_offset or 0
-    entries = _Entries(segment, batches)
+    entries = _Entries(segment, batches, saved)
     piece = _read(segment, batches, offset, end_offset, size, entries.visit)
-    piece.aborted = entries.aborted
+    piece.aborted, piece.moved = entries.aborted, entries.moved
     try:
         if offset == segment.base_offset:
             segment.check_index_files(reopen)
@@ -187,8 +219,10 @@ def _check(segment: Segment, batches: Batches, offset: int, size: int, reopen: R
 class _Entries:
     """Collects the index entries that the batches of a piece allow."""
 
-    def __init__(self, segment: Segment, batches: Batches) -> None:
+    def __init__(self, segment: Segment, batches: Batches, saved: SavedOffsets) -> None:
         self.aborted: set[int] = set()
+        self.moved: dict[int, int] = {}
+        self._saved = saved
         self._segment = segment
         self._batches = batches
         self._offsets = OffsetIndex(segment.base_offset)
@@ -199,6 +233,8 @@ class _Entries:
         if isinstance(item, Damage):
             self._open.clear()
             return
+        if (offset := self._saved.offset_of(position, item)) != item.base_offset:
+            self.moved[position] = offset
         last_offset = item.base_offset + item.last_offset_delta
         self._offsets.append(last_offset, position)
         self._times.maybe_append(item.max_timestamp, last_offset)

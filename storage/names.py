@@ -10,7 +10,8 @@ TOPIC-PARTITION.HEX-diverged/        a log with committed records that its leade
     00000000000000000042.index       offset index
     00000000000000000042.timeindex   time index
     00000000000000000042.txnindex    aborted transactions; missing if there are none
-    00000000000000000042.txnsum      their checksum (not in Kafka, like the next three lines)
+    00000000000000000042.txnsum      their checksum (not in Kafka, like the next four lines)
+    00000000000000000042.offsets     offsets beside gaps of compaction (saved_offsets.py)
     *.damage, *.replay               where a start has to read (damage.py)
     *.gap                            where the last copied gap ends (gap_mark.py)
     *.torn, *.cut, *.given-up        bytes that left the log (cut_files.py)
@@ -36,7 +37,9 @@ TIME_INDEX_SUFFIX = ".timeindex"
 TRANSACTION_INDEX_SUFFIX = ".txnindex"
 INDEX_SUFFIXES = (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX)
 TRANSACTION_SUM_SUFFIX = ".txnsum"
-DERIVED_SUFFIXES = (*INDEX_SUFFIXES, TRANSACTION_SUM_SUFFIX)
+OFFSETS_SUFFIX = ".offsets"
+CHECK_SUFFIXES = (TRANSACTION_SUM_SUFFIX, OFFSETS_SUFFIX)
+DERIVED_SUFFIXES = (*INDEX_SUFFIXES, *CHECK_SUFFIXES)
 SEGMENT_SUFFIXES = (LOG_SUFFIX, *DERIVED_SUFFIXES)
 DAMAGE_SUFFIX = ".damage"
 REPLAY_SUFFIX = ".replay"

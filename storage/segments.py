@@ -305,9 +305,9 @@ class Segments:
 
     def _install_checksum(self, path: str) -> None:
         """After a crash before this step, the index of aborted transactions is rebuilt."""
-        path += names.TRANSACTION_SUM_SUFFIX
-        if self._vfs.exists(path + names.CLEANED_SUFFIX):
-            self._vfs.rename(path + names.CLEANED_SUFFIX, path)
+        for suffix in names.CHECK_SUFFIXES:
+            if self._vfs.exists(path + suffix + names.CLEANED_SUFFIX):
+                self._vfs.rename(path + suffix + names.CLEANED_SUFFIX, path + suffix)
 
     def replace_file(self, segment: Segment, copy: Segment, path: str) -> None:
         """Replace a rolled segment with its repaired `copy`, whose synced file is at `path`."""

@@ -26,6 +26,7 @@ from storage.compaction.latest_offsets import KeyMap, LatestOffsets, SortedKeys
 from storage.errors import DISK_FULL
 from storage.indexes import OFFSET_ENTRY_SIZE, RELATIVE_OFFSET_MAX
 from storage.markers import read_marker
+from storage.saved_offsets import OffsetsWriter, SavedOffsets
 from storage.segment import Segment
 from storage.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs, VfsFile
@@ -79,7 +80,8 @@ class _Reader:
         """Raises DecodeError at a batch that contradicts its CRC, its neighbours or the epochs."""
         for source in sources:
             self.source = source
-            path = _path(self._job, source.base_offset) + names.LOG_SUFFIX
+            stem = _path(self._job, source.base_offset)
+            path = stem + names.LOG_SUFFIX
             batches = Batches(
                 self._vfs.open(path, OpenMode.READ),
                 source.size,
@@ -88,11 +90,16 @@ class _Reader:
                 epochs=self._job.epochs,
                 window_bytes=_CHUNK_BYTES,
             )
+            saved = SavedOffsets(self._vfs, stem + names.OFFSETS_SUFFIX, batches)
             for position, header in batches.walk():
                 batch = bytes(batches.read(position, header.size))  # possibly a second read
                 if not isinstance(header, BatchHeader) or not crc_matches(batch, 0, header):
                     raise DecodeError(f"the batch at byte {position} of {path} has changed")
-                yield batch, header
+                if (offset := saved.offset_of(position, header)) == header.base_offset:
+                    yield batch, header
+                else:
+                    batch = offset.to_bytes(8) + batch[8:]
+                    yield batch, read_header(batch)
 
 
 def groups(job: CompactionJob, end_offset: int) -> list[list[Source]]:
@@ -203,13 +210,15 @@ def _clean_group(
 class _Output:
     """A segment to which batches are added. They are written in large pieces."""
 
-    __slots__ = ("_interval", "_pending", "_pending_bytes", "_segment")
+    __slots__ = ("_interval", "_offsets", "_pending", "_pending_bytes", "_segment")
 
     def __init__(self, vfs: Vfs, job: CompactionJob, base_offset: int) -> None:
         self._interval = job.index_interval_bytes
         self._segment = Segment.create(
             vfs, job.folder, base_offset, job.timestamp_ms, ending=names.CLEANED_SUFFIX
         )
+        path = self._segment.file_path(names.OFFSETS_SUFFIX)
+        self._offsets = OffsetsWriter(vfs, path, base_offset)
         self._pending: list[Buffer] = []
         self._pending_bytes = 0
 
@@ -221,12 +230,15 @@ class _Output:
 
     def segment_written(self) -> Segment:
         self._write_pending()
+        self._offsets.finish()
         return self._segment
 
     def _write_pending(self) -> None:
         self._segment.append(b"".join(self._pending))
         for batch in self._pending:
-            self._segment.note(read_header(batch), self._interval)
+            header = read_header(batch)
+            self._segment.note(header, self._interval)
+            self._offsets.add(header)
         self._pending.clear()
         self._pending_bytes = 0
 

@@ -49,7 +49,7 @@ def install(vfs: Vfs, path: str) -> None:
 
 def discard(vfs: Vfs, path: str) -> None:
     """Remove the files that step 1 wrote. Raises OSError if the disk fails."""
-    for suffix in (names.TRANSACTION_SUM_SUFFIX, *_LOG_LAST):
+    for suffix in (*names.CHECK_SUFFIXES, *_LOG_LAST):
         if vfs.exists(path + suffix + names.CLEANED_SUFFIX):
             vfs.unlink(path + suffix + names.CLEANED_SUFFIX)
 
@@ -70,8 +70,9 @@ def complete_swaps(vfs: Vfs, folder: str, found: list[str]) -> list[str]:
             base_offset = names.base_offset_of(other)
             if base_offset is not None and first <= base_offset < end_offset:
                 _remove_source(vfs, folder, base_offset, keep_installed=base_offset == first)
-        if vfs.exists(path + names.TRANSACTION_SUM_SUFFIX):  # the new one follows step 4
-            vfs.unlink(path + names.TRANSACTION_SUM_SUFFIX)
+        for suffix in names.CHECK_SUFFIXES:
+            if vfs.exists(path + suffix):  # the new one follows step 4
+                vfs.unlink(path + suffix)
         install(vfs, path)
     halves = [name for name in found if name.endswith(names.SWAP_SUFFIX) and name not in swapped]
     for name in halves:

@@ -130,7 +130,7 @@ class AgeingFaults(Faults):
                 return
 
     def _is_in_gap(self, key: Key, broker_id: int, stored: Stored) -> bool:
-        """Nothing shows that such a batch has moved by a few offsets (checked_batches.py)."""
+        """No read notices that such a batch has moved by a few offsets (checked_batches.py)."""
         batches = [one.batch for one in self.world.on_disk(key, broker_id) if one.batch]
         has_previous = stored.batch.base in {0, *(batch.next for batch in batches)}
         has_next = stored.batch.next in {batches[-1].next, *(batch.base for batch in batches)}
