@@ -6,7 +6,6 @@ The sparse indexes need no checksum: each entry repeats what a batch says.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -111,10 +110,9 @@ async def check_piece(
             return offset, piece.size
         if piece.damage and segment.sealed:
             segment.has_unchecked_entries = True
-        if piece.moved:
+        if piece.moved and not segment.damage:  # a damaged range may end at the wrong offset
             await _restore_offsets(log, segment, piece.moved)
-            return piece.next_offset, piece.size
-        if piece.has_wrong_index:
+        elif piece.has_wrong_index:
             log.damage.note_damaged_index(f"an index of {segment.path}.log")
             log.damage.rebuild_indexes(segment)
         if piece.aborted or offset == segment.base_offset:
@@ -128,22 +126,25 @@ async def check_piece(
 
 
 async def _restore_offsets(log: LocalLog, segment: Segment, moved: dict[int, int]) -> None:
-    file = segment.file
+    file, path = segment.file, segment.file_path(names.LOG_SUFFIX)
 
     def write() -> None:
-        with contextlib.suppress(OSError):  # the next scrub tries again
+        try:
             for position, offset in moved.items():
                 file.pwrite(offset.to_bytes(8), position)
-                logger.warning("restored offset %d at byte %d of %s", offset, position, file.path)
+                logger.warning("restored offset %d at byte %d of %s", offset, position, path)
+        except OSError as error:  # the next scrub tries again
+            logger.error("cannot restore an offset in %s: %s", path, error)
         segment.dirty = True
 
     log.directory.damage_count += 1
     log.queue_change(write)  # a truncation must not overtake it
-    await log.damage.in_thread(log.flush)
-    segment.changes += 1
-    # An earlier rebuild may have put the wrong offsets into the indexes.
-    log.damage.rebuild_indexes(segment)
-    await log.damage.settled()
+    try:
+        await log.damage.in_thread(log.flush)
+    finally:
+        segment.changes += 1
+        log.note_repaired(())
+        log.damage.rebuild_indexes(segment)  # an earlier rebuild may have used the wrong offsets
 
 
 async def _check_transactions(

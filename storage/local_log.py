@@ -28,7 +28,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -36,6 +36,7 @@ from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import no_pauses
+from ottla.record.batch import BatchHeader
 from storage.checkpoints import Checkpoints, LogKey
 from storage.compaction.deletions import Deletions
 from storage.config import LogConfig
@@ -231,6 +232,15 @@ class LocalLog(ReadableLog):
         """Queue a change of the files that may be repeated."""
         self.writes.add(step, may_repeat=True)
         self._submit()
+
+    def note_repaired(self, other_epochs: Sequence[BatchHeader]) -> None:
+        """Batches have replaced damage. The given ones contradict the known leader epochs."""
+        self._repairs += 1
+        self.on_rewritten()
+        self._segments.forget_boundaries()
+        for header in other_epochs:
+            self.epochs.correct(header.leader_epoch, header.base_offset, header.next_offset)
+        self.on_change(self)
 
     def write_queued(self) -> None:
         """Run the queue now, in this thread. Blocks. KAFKA_STORAGE_ERROR if something is left."""

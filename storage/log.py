@@ -523,15 +523,6 @@ class Log(LocalLog):
         self._names_changed()
         self._submit()
 
-    def note_repaired(self, other_epochs: Sequence[BatchHeader]) -> None:
-        """Batches have replaced damage. The given ones contradict the known leader epochs."""
-        self._repairs += 1
-        self.on_rewritten()
-        self._segments.forget_boundaries()
-        for header in other_epochs:
-            self.epochs.correct(header.leader_epoch, header.base_offset, header.next_offset)
-        self.on_change(self)
-
     # Moving to another directory (moving.py)
 
     def take_place_of(self, log: Log) -> None:

@@ -82,7 +82,7 @@ class SavedOffsets:
     def offset_of(self, position: int, header: BatchHeader) -> int:
         """Return the right base offset of the walk's next intact batch."""
         if self._entries is None:
-            self._entries = self._read(position)
+            self._entries = _read(self._vfs, self._path, self._batches, position)
             self._entry = next(self._entries, None)
             if position:  # the end of the batch before is unknown
                 self._next_offset = header.base_offset
@@ -101,15 +101,17 @@ class SavedOffsets:
         self._next_offset = offset + count
         return offset
 
-    def _read(self, position: int) -> Iterator[tuple[int, ...]]:
-        with contextlib.suppress(OSError):
-            file = self._vfs.open(self._path, OpenMode.READ)
-            end = file.size() - _TRAILER.size
-            trailer = _TRAILER.pack(self._batches.size, self._batches.end_offset or 0)
-            if end < 0 or end % _ENTRY.size or file.pread(_TRAILER.size, end) != trailer:
-                return
-            starts = range(0, end, _ENTRY.size)
-            first = bisect_left(starts, position, key=lambda at: int.from_bytes(file.pread(4, at)))
-            for start in range(first * _ENTRY.size, end, _CHUNK_BYTES):
-                data = file.pread(min(_CHUNK_BYTES, end - start), start)
-                yield from _ENTRY.iter_unpack(data[: len(data) - len(data) % _ENTRY.size])
+
+def _read(vfs: Vfs, path: str, batches: Batches, position: int) -> Iterator[tuple[int, ...]]:
+    """Not a method: the reference cycle would keep the files open after the walk."""
+    with contextlib.suppress(OSError):
+        file = vfs.open(path, OpenMode.READ)
+        end = file.size() - _TRAILER.size
+        trailer = _TRAILER.pack(batches.size, batches.end_offset or 0)
+        if end < 0 or end % _ENTRY.size or file.pread(_TRAILER.size, end) != trailer:
+            return
+        starts = range(0, end, _ENTRY.size)
+        first = bisect_left(starts, position, key=lambda at: int.from_bytes(file.pread(4, at)))
+        for start in range(first * _ENTRY.size, end, _CHUNK_BYTES):
+            data = file.pread(min(_CHUNK_BYTES, end - start), start)
+            yield from _ENTRY.iter_unpack(data[: len(data) - len(data) % _ENTRY.size])

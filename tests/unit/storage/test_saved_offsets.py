@@ -1,5 +1,6 @@
 """A batch that damage has moved within a gap of compaction gets its offset back."""
 
+import gc
 from dataclasses import replace
 
 import pytest
@@ -77,3 +78,14 @@ def test_the_file_from_before_an_older_releases_compaction_moves_no_equal_batch(
 def test_a_segment_without_gaps_has_no_file():
     disk, _ = compacted(kept=range(40))
     assert not disk.vfs.exists(disk.path(0, ".offsets"))
+
+
+def test_a_scrub_keeps_no_file_open_until_a_garbage_collection():
+    _, log = compacted()
+    gc.collect()
+    gc.disable()
+    try:
+        scrub(log, 100)
+        assert not [one for one in gc.get_objects() if type(one) is saved_offsets.SavedOffsets]
+    finally:
+        gc.enable()
