@@ -10,7 +10,10 @@ from tests.support.kafka.apache_kafka import ApacheKafka
 
 @pytest.fixture(scope="module")
 def outcomes(request, tmp_path_factory):
-    with ApacheKafka(tmp_path_factory.mktemp("app") / "kafka", settings=BROKER_SETTINGS) as kafka:
+    # Kafka's default. librdkafka drops a response that takes longer, and Kafka never repeats the
+    # assignment in it.
+    settings = {**BROKER_SETTINGS, "group.consumer.heartbeat.interval.ms": "5000"}
+    with ApacheKafka(tmp_path_factory.mktemp("app") / "kafka", settings=settings) as kafka:
         return run_selected(request, {"bootstrap.servers": kafka.bootstrap})
 
 

@@ -52,10 +52,15 @@ def decide_heartbeat(
     step = Step(member_id, former_id, subscriber, request.owned, request.may_describe)
     following = take_step(group, step, view, turn, settings)
     _set_deadlines(group, member_id, subscriber, following, turn, settings)
-    # Send the assignment if the client may not know it. A client that lost a response sends all its
-    # fields, or lists other partitions than it should have.
+    # After a lost response, Java's client sends all its fields. librdkafka waits only one heartbeat
+    # interval, and then repeats its request. So a changed assignment is sent until it is confirmed.
+    if request.member_epoch == JOIN_EPOCH or request.owned == following.assigned:
+        group.unconfirmed.discard(member_id)
+    elif following.assigned != current.assigned:
+        group.unconfirmed.add(member_id)
     is_told = (
         request.member_epoch != JOIN_EPOCH
+        and member_id not in group.unconfirmed
         and request.topics is None
         and request.owned in (None, following.assigned)
         and following.assigned == current.assigned

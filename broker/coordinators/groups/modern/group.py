@@ -58,6 +58,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         "sessions",
         "stored",
         "targets",
+        "unconfirmed",
     )
 
     NO_EPOCH: ClassVar[StoredEpoch] = StoredEpoch()
@@ -78,6 +79,8 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         """The time by which a member must take its next step, in monotonic ms. Not in the log.
 
         The step is to give up work or, in the classic protocol, to join again or to sync."""
+        self.unconfirmed: set[str] = set()
+        """The members that have not yet reported their changed assignment back. Not in the log."""
         self._next_assignment_ms = 0
         self._interval_ms = 0
         """The assignment interval, until `start_interval` has added it to the time."""
@@ -168,6 +171,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         """Drop the state of a member that is not in the log."""
         self.sessions.pop(member_id, None)
         self.revocations.pop(member_id, None)
+        self.unconfirmed.discard(member_id)
 
     def next_deadline(self) -> int | None:
         if self._interval_ms:

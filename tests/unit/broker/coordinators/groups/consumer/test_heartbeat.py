@@ -40,6 +40,19 @@ def test_a_single_member_joins_and_leaves() -> None:
     assert not log.consumers.currents
 
 
+def test_a_changed_assignment_is_repeated_until_the_member_confirms_it() -> None:
+    log = Log()
+    everything = log.beat("a", 0).assignment
+    log.beat("b", 0)
+    kept = log.beat("a", 1).assignment
+    assert log.beat("a", 1).assignment == kept
+    log.beat("a", 1, kept)
+    assert log.beat("a", 2).assignment is None
+    assert log.beat("b", 2).assignment == log.beat("b", 2).assignment == everything - kept
+    log.beat("b", -1)
+    assert not log.consumers.unconfirmed
+
+
 def test_a_partition_is_given_on_once_its_owner_has_confirmed() -> None:
     log = Log()
     everything = log.beat("a", 0).assignment
