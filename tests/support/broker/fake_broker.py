@@ -231,6 +231,7 @@ class FakeState:
         self.features: dict[str, int] = {}
         self.mirror_links: dict[str, Any] = {}
         self.mirrored_topics: dict[Uuid, Any] = {}
+        self.restores: dict[Uuid, Any] = {}
 
     is_mirrored = ClusterState.is_mirrored
     check_writable = ClusterState.check_writable
