@@ -104,7 +104,8 @@ def uses_of(program: str) -> list[str]:
         inline = re.findall(
             r"`([^`\n]+)`", re.sub(r"^```.*?^```", "", file.read_text("utf-8"), flags=re.M | re.S)
         )
-        found += [text for text in [*shell_lines(file), *inline] if text.startswith(f"{program} ")]
+        texts = [one for line in [*shell_lines(file), *inline] for one in line.split(" && ")]
+        found += [text for text in texts if text.startswith(f"{program} ")]
     return sorted(set(found))
 
 
