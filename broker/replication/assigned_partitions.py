@@ -60,15 +60,16 @@ a partition for an update is one unit. Applying topic settings to a partition is
 class AssignedPartitions:
     """Creates, updates and removes this broker's replicas as the cluster metadata changes.
 
-    A replica always applies a new leader and ISR before new topic settings. Otherwise a leader that
-    has been replaced could see a lowered min.insync.replicas first, and commit records alone.
+    Replicas do not all see a change at the same time. A large metadata delta is spread over several
+    turns of the event loop, and a new replica applies metadata only once its log is open
+    (logs/replica_logs.py).
 
-    A large metadata delta is spread over several turns of the event loop, so some replicas apply it
-    later than others.
+    Each replica always applies a new leader and ISR before new topic settings. Otherwise
+    a leader that has been replaced could see a lowered min.insync.replicas first, and commit
+    records alone.
 
-    A new replica applies the current metadata once its log is open (logs/replica_logs.py).
-
-    The event `replicas_changed` is set after each attempt to open a log.
+    The event `replicas_changed` is set when a log has opened or failed to open, so that the broker
+    reports to the controller which replicas cannot serve.
     """
 
     def __init__(
@@ -240,7 +241,10 @@ class AssignedPartitions:
         self.replica_logs.on_metadata(partition.topic, info)
 
     def resume(self, replica: Replica) -> None:
-        """Let a suspended replica serve again, unless `must_wait` still returns True."""
+        """Apply a suspended replica's metadata again, so that the replica can serve requests.
+
+        The replica stays suspended if the callback `self.must_wait` still returns True for it.
+        """
         partition = self.partitions.get((replica.topic_id, replica.index))
         if partition is not None and partition is replica and partition.metadata is not None:
             self._apply_partition(partition, partition.metadata)
@@ -442,6 +446,10 @@ class AssignedPartitions:
             self._cleanup.is_due.set()
 
     async def clean_up_folders(self) -> None:
-        """Clean up unused folders once the metadata has caught up, until cancelled."""
+        """Clean up the partition folders that no replica uses, until cancelled.
+
+        The metadata decides which folders are unused, so it must be up to date. The cleanup
+        therefore starts only once the controller has unfenced this broker.
+        """
         await self._controller.unfenced.wait()
         await self._cleanup.run()

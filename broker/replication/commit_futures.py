@@ -1,4 +1,4 @@
-"""Futures and callbacks for requests that wait for a write, a commit or a deletion."""
+"""Futures and callbacks for requests that wait for a write, a commit or DeleteRecords."""
 
 from __future__ import annotations
 

@@ -1,15 +1,17 @@
 """Keeps compaction from removing a tombstone or transaction marker that a replica still needs.
 
-Tombstones and markers are both called *deletions* here (storage/compaction/deletions.py).
+Tombstones and markers are both called *deletions* here (storage/compaction/deletions.py). A replica
+that misses one disagrees with the others for ever. For example, it keeps a key that they deleted.
 
 **Waiting.** Each follower reports to the leader up to which offset it has compacted. A follower
 that has not reported counts as offset 0. The leader sends the lowest offset to all replicas, and
-they keep every deletion above it. A replica can also ask the others to compact up to an offset,
-whatever their dirty ratio.
+they keep every deletion above it. To shorten the wait, a replica with expired deletions asks the
+others to compact that far, even if their logs are below min.cleanable.dirty.ratio.
 
-**The time limit.** Once a deletion has been expired for `wait_ms_max` (the setting
-ottla.compaction.replica.wait.max.ms), replicas stop waiting and remove it. They wait longer only if
-the removal would force a follower that is copying the log to start over.
+**The time limit.** A deletion *expires* when delete.retention.ms allows its removal. After a
+further `wait_ms_max` (the setting ottla.compaction.replica.wait.max.ms), replicas stop waiting and
+remove it. They wait longer only if the removal would force a follower that is copying the log to
+start over.
 
 **Outdated logs.** Consistency does not depend on the waiting, because a follower that may have
 missed a deletion copies the whole log again:
@@ -19,8 +21,8 @@ missed a deletion copies the whole log again:
 - If the follower's log ends below that offset, the log is *outdated*. It is not outdated if the
   follower started from an empty log and the leader has removed no deletion since then.
 - An outdated replica cannot join the ISR, since its log ends below the high watermark.
-- An outdated log may have the only intact copy of a batch. The follower therefore replaces it only
-  after the leader has checked its own log for damage.
+- If a batch is damaged on the leader's disk, an outdated log may have the only intact copy. The
+  follower therefore replaces its log only after the leader has checked its own log for damage.
 
 Below metadata.version 28 followers do not report, and deletions stay while any replica is outside
 the ISR.
@@ -82,9 +84,13 @@ def is_outdated(log_end_offset: int, own: Removed, source: Removed) -> bool:
 
 
 def continue_from(log: Log, source: Removed) -> bool:
-    """Prepare a follower's log for replication, or return False if it must be copied again.
+    """Return whether a follower can keep `log` and continue to replicate from its end.
 
-    `source` describes which tombstones and markers the leader has removed.
+    `source` describes which tombstones and markers the leader has removed. If the follower may have
+    missed one of them, the result is False, and the caller must copy the whole log again.
+
+    An empty log stores `source`. If its copy is interrupted, a later call can then detect whether
+    the leader has removed more in the meantime.
     """
     deletions = log.deletions
     if log.log_end_offset >= source.end_offset:
@@ -181,7 +187,10 @@ class ReplicaCompaction:
         self._reports[follower_id] = report
 
     def on_limits(self, limits: Limits, send: Callable[[Report], None]) -> None:
-        """Store how far the leader lets this follower compact. `send` reports progress back."""
+        """On a follower, store the leader's `limits` on removing tombstones and markers.
+
+        `exchange` later calls `send` to report this follower's compaction progress to the leader.
+        """
         self._limits, self._send, self._reported = limits, send, None
 
     def awaited_replicas(self) -> tuple[int, ...]:
@@ -189,9 +198,11 @@ class ReplicaCompaction:
         return self._awaited if self._machine.is_leader else ()
 
     def describe(self, log: Log, follower_id: int, position: int) -> LeaderLog | None:
-        """Describe the leader's `log` for a follower that replicates from offset `position`.
+        """Return which tombstones and markers compaction has removed from the leader's `log`.
 
-        Return None if the follower cannot have missed a removed tombstone or marker.
+        The result is sent to a follower that starts to replicate from offset `position`, so that it
+        can check whether it has missed any. Return None if it cannot have missed one, or below
+        metadata.version 28.
         """
         removed, machine = log.deletions.removed, self._machine
         if removed.end_offset <= log.log_start_offset or not self._context.has_reports:
@@ -209,7 +220,12 @@ class ReplicaCompaction:
         return LeaderLog(*removed, is_eligible, may_have_damage)
 
     def exchange(self, log: Log | None) -> Limits:
-        """Share compaction progress with the other replicas. Return how far to compact `log`."""
+        """Share compaction progress with the other replicas, and return the limits for `log`.
+
+        A follower reports its progress to the leader. The leader computes the limits from all
+        reports and sends them to the followers. The limits state below which offset expired
+        tombstones and markers may be removed, and how far other replicas want the log compacted.
+        """
         self._awaited = ()
         if log is None or not (log.config.compacts and log.usable):
             return KEEP_ALL
@@ -245,9 +261,13 @@ class ReplicaCompaction:
         return limits
 
     def _overdue_offset(self, log: Log) -> int:
-        """The offset below which tombstones may be removed `wait_ms_max` after they expire.
+        """The offset below which tombstones and markers may be removed when the wait times out.
 
-        Removing later ones would force a follower that is copying the log to start over.
+        Replicas wait at most `wait_ms_max` for each other to compact. But a follower that is
+        copying the log must start over if the leader removes a tombstone that it has not received.
+        The result is therefore the position of the slowest such follower, or NEVER (no limit) if
+        there is none. It is 0 if that follower is still below an earlier removal, because any
+        further removal would then restart its copy.
         """
         machine, timestamp_ms = self._machine, self._context.clock.timestamp_ms()
         for subscription in self._feed.subscriptions:

@@ -24,7 +24,7 @@ _LENGTH_OVERHEAD = 12
 
 
 class Subscriber(Protocol):
-    """The feed's view of a follower's subscription."""
+    """A follower's subscription to one partition, as the leader's ReplicaFeed uses it."""
 
     @property
     def follower_id(self) -> int: ...
@@ -39,7 +39,7 @@ class Subscriber(Protocol):
         ...
 
     def appended(self, size: int) -> None:
-        """The leader has written `size` more bytes."""
+        """Called when the leader has written `size` more bytes, which can now be sent."""
         ...
 
     def flush(self) -> None:
@@ -47,11 +47,11 @@ class Subscriber(Protocol):
         ...
 
     def state_changed(self) -> None:
-        """The high watermark or the log start offset moved."""
+        """Called when the leader's high watermark or log start offset has moved."""
         ...
 
     def send_limits(self, limits: Limits) -> None:
-        """Send the follower how far it may compact, if that has changed."""
+        """Send the follower the limits on removing tombstones and markers, if they have changed."""
         ...
 
     def cancel(self, code: ErrorCode) -> None:
@@ -160,7 +160,8 @@ class ReplicaFeed:
     def _first_position(self) -> int | None:
         """The lowest offset that a follower still needs from the cache.
 
-        Followers on the catch-up stream are ignored: they would keep batches cached too long.
+        Followers that lag far behind (`catch_up`) are ignored, because they would keep batches
+        cached too long. Return None if there is no other follower.
         """
         first = None
         for one in self.subscriptions:

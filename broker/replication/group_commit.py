@@ -82,7 +82,8 @@ class GroupCommit:
 class LogStartCommit:
     """Saves the log start offsets of many partitions together, then calls `saved` for each.
 
-    If the disk is full, saving is retried, and DeleteRecords requests wait until it succeeds.
+    DeleteRecords responds only once the new offset is on disk, so that a crash cannot bring the
+    deleted records back. If the disk is full, saving is retried, and the request keeps waiting.
     """
 
     def __init__(self, logs: LogManager, saved: Callable[[Replica, int], None]) -> None:

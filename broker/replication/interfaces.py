@@ -24,7 +24,10 @@ Offsets = tuple[int, int, int]
 
 @dataclass(frozen=True, slots=True)
 class IsrProposal:
-    """An ISR change. The controller rejects it if an epoch is stale (KIP-497, KIP-841)."""
+    """An ISR change that a leader asks the controller to make (KIP-497, KIP-841).
+
+    The controller rejects it if the leader epoch, the partition epoch or a broker epoch is stale.
+    """
 
     topic_id: Uuid
     partition: int
@@ -50,7 +53,11 @@ class LeadershipChange:
 
 @dataclass(slots=True)  # not frozen, which would cost a microsecond per batch
 class Appended:
-    """The result of a leader's append. A duplicate has the offsets of the original batch."""
+    """The result of a leader's append.
+
+    `duplicate` means that a producer resent a batch that the log already contains. Nothing is then
+    appended, and the offsets are those of the original batch.
+    """
 
     base_offset: int
     last_offset: int

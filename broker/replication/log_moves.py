@@ -41,11 +41,11 @@ class LogMoves:
     """Moves replicas between this broker's log directories (AlterReplicaLogDirs, KIP-113).
 
     Replicas move one at a time and keep serving while their log is copied. When the copy is nearly
-    complete, it is synced. One step of the event loop then adds the newest batches and replaces the
-    log with the copy.
+    complete, it is synced. The broker then adds the newest batches and replaces the log with the
+    copy. It does both without yielding to the event loop, so no append comes in between.
 
-    - Copying starts over if the log is truncated, the disk fills up, or retention deletes records
-      that are not copied yet.
+    - Copying starts over if the log is truncated, the disk fills up, compaction removes a tombstone
+      or transaction marker, or retention deletes records that are not copied yet.
     - After a broker restart, the move in progress starts over, and queued moves are forgotten.
       storage/moving.py lists the states that a crash can leave.
     - A damaged log moves only after it is repaired, or `ottla scrub give-up` accepts the loss.
@@ -69,10 +69,14 @@ class LogMoves:
     def request(self, topic: str, index: int, key: PartitionKey | None, path: str) -> None:
         """Queue a replica's move to the log directory `path`.
 
-        `key` is (topic id, `index`), or None if the replica is not on this broker. If the
-        replica is already in `path`, cancel any pending move. If this broker has no such replica
-        yet, remember to create it in `path`, and raise REPLICA_NOT_AVAILABLE. Also raises
-        LOG_DIR_NOT_FOUND, or KAFKA_STORAGE_ERROR if the directory or the replica is offline.
+        If the replica is already in `path`, cancel any pending move instead.
+
+        `key` is (topic id, `index`), or None if this broker has no replica of the partition. In
+        that case raise REPLICA_NOT_AVAILABLE, but remember `path`: if the partition is assigned to
+        this broker later, its log is created there.
+
+        Also raises LOG_DIR_NOT_FOUND, or KAFKA_STORAGE_ERROR if the directory or the replica is
+        offline.
         """
         directory = next((one for one in self._logs.directories if one.path == path), None)
         if directory is None:

@@ -241,7 +241,10 @@ class ReplicaManager:
         raise self._absent(known, index)
 
     def compaction_limits(self, log: Log) -> Limits:
-        """Which tombstones `log` may drop, and how far the other replicas want it compacted."""
+        """Which tombstones `log` may drop, and how far the other replicas want it compacted.
+
+        As a side effect, this sends compaction progress to the other replicas (compaction.py).
+        """
         key = (log.topic_id, log.partition)
         partition = self._partitions.get(key)
         if partition is None or partition.log is not log:
@@ -272,24 +275,35 @@ class ReplicaManager:
                 listener(partition.leadership(True))
 
     def use_archive(self, tier: RemoteTier) -> None:
-        """Let tiered topics read from tiered storage, and keep their local records until they are
-        uploaded. Call this before `run`."""
+        """Connect replication to tiered storage. Call this before `run`.
+
+        Clients can then read the archived records of tiered topics, and retention keeps local
+        records until they are uploaded.
+        """
         self.remote_tier, self._no_tier = tier, None
         self._logs.set_holds(tier.hold)
 
     def delay_leaders(self, must_wait: Callable[[Replica, PartitionMetadata], bool]) -> None:
-        """Keep replicas from leading while `must_wait` returns True. Call this before `run`."""
+        """Set a check that can keep an elected leader from serving. Call this before `run`.
+
+        `must_wait` is called before a replica applies its partition's metadata. If it returns True,
+        the replica is *suspended*: it rejects requests. Call `resume` to repeat the check.
+
+        broker/archive/refilling.py uses this so that a new leader first downloads the archived
+        records that are missing from the end of its log.
+        """
         self._assigned.must_wait = must_wait
 
     def resume(self, replica: Replica) -> None:
-        """Resume a replica that `delay_leaders` has suspended."""
+        """Let a suspended replica serve, unless the check set by `delay_leaders` still objects."""
         self._assigned.resume(replica)
 
     def maybe_replace_log(self, partition: Replica) -> None:
         """Replicate a damaged log again from the start, if another in-sync replica can lead.
 
-        The damaged log's folder is renamed, not deleted. If this broker is the leader and its
-        successor fails before taking over, this broker keeps using the damaged log.
+        broker/repair calls this when it cannot repair the log in place. The damaged log's folder is
+        renamed, not deleted. If this broker is the leader and its successor fails before taking
+        over, this broker keeps using the damaged log.
         """
         state, key = self._metadata.state, (partition.topic_id, partition.index)
         info = state.partition(*key)

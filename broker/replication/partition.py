@@ -41,8 +41,8 @@ class Partition(Replica):
     def start_offset(self) -> int:
         """The log start offset that clients see. It may lie in the archive (tiered storage).
 
-        Until the archive's first offset is known, the result may be too low. It is never too high,
-        because consumers would then skip records.
+        Until this broker has learned the archive's first offset, the result may be too low. That is
+        the safe side: a result that is too high would make consumers skip records.
         """
         log = self.usable_log
         if not log.config.is_tiered:
@@ -76,8 +76,9 @@ class Partition(Replica):
     def epoch_start_offset(self) -> int:
         """The offset at which the current leader epoch begins.
 
-        Until the high watermark reaches this offset, the previous leader may have shown clients a
-        higher high watermark than this leader has.
+        A new leader's high watermark can be lower than the one that its predecessor showed to
+        clients. Once it has reached this offset, it is safe to report as the latest offset
+        (KIP-207).
         """
         return self.machine.epoch_start_offset
 
@@ -99,7 +100,8 @@ class Partition(Replica):
         the buffer afterwards, except for a SingleUseBuffer, which the log may keep without copying.
 
         `internal` marks a batch that the broker itself built, which is exempt from the topic's
-        rules for client records. Pass `prepared` if the batch is already validated.
+        rules for client records. If the caller has already validated the batch and applied those
+        rules (storage/message_rules.py), it passes the result as `prepared`.
 
         Raises NOT_LEADER_OR_FOLLOWER (also for a stale `expected_leader_epoch`),
         NOT_ENOUGH_REPLICAS for acks=all, or the errors of `Log.append_as_leader`.
@@ -193,8 +195,10 @@ class Partition(Replica):
     def write_missed_markers(self) -> None:
         """Append the markers of transactions that ended while the topic was deleted.
 
-        After `ottla topic undelete` has restored the topic, this must precede any other append. If
-        a failover loses a marker, the next leader writes it again. Raises the errors of `append`.
+        When `ottla topic undelete` restores the topic, those transactions are still open in its
+        log. Call this before any other append, or a producer's new records could join its old
+        transaction. If a failover loses a marker, the next leader writes it again. Raises the
+        errors of `append`.
         """
         waiting, self.missed_markers = self.missed_markers, ()
         self._appended_markers = waiting or self._appended_markers
@@ -222,8 +226,11 @@ class Partition(Replica):
     def begin_admission(self, producer_id: int, producer_epoch: int) -> Admission | None:
         """Register that a producer's transaction is about to be verified with its coordinator.
 
-        Return None if the transaction is already open in this partition. Otherwise the caller must
-        call `end_admission` afterwards. Raises NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
+        The transaction could end while the coordinator's response is on its way. To detect that,
+        pass the result to `is_admitted` before appending. Always call `end_admission` afterwards.
+
+        Return None if the transaction is already open in this partition, and so needs no check.
+        Raises NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
         """
         self._check_leads()
         self.write_missed_markers()
@@ -236,7 +243,8 @@ class Partition(Replica):
     def is_admitted(self, admission: Admission) -> bool:
         """Whether the coordinator's confirmation of an open transaction is still valid.
 
-        A marker for that producer or a new leader epoch invalidates it.
+        It is invalid if, since `begin_admission`, a marker has ended the producer's transaction or
+        the leadership has changed.
         """
         return admission.is_valid and self.is_leader and self.leader_epoch == admission.leader_epoch
 
@@ -261,9 +269,9 @@ class Partition(Replica):
         even if it exceeds `max_bytes`. `to_log_end` reads beyond the high watermark, for a
         coordinator that loads its state. `may_follow` allows reading from a follower (KIP-392).
 
-        Raises OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR. If the data must
-        first be downloaded or repaired, raises NotDownloaded and wakes waiting fetches when they
-        can retry.
+        Raises OFFSET_OUT_OF_RANGE, NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR. Raises
+        NotDownloaded if the data must first be downloaded from tiered storage or repaired. Fetches
+        that registered with `add_waiter` are then woken when they can retry.
         """
         self._check_leads(may_follow)
         log = self.usable_log
@@ -288,7 +296,8 @@ class Partition(Replica):
     ) -> tuple[Offsets, bytes] | None:
         """Serve a fetch from the cache of recent batches, which never contains aborted records.
 
-        Return None if the caller must fall back to `check_leader` and `read`.
+        Return ((high watermark, last stable offset, log start offset), batches). Return None if the
+        cache cannot serve this fetch. The caller must then use `check_leader` and `read`.
         """
         log, machine = self.log, self.machine
         if (
@@ -309,7 +318,10 @@ class Partition(Replica):
         return None if batches is None else (offsets, batches)
 
     def fail_reading(self, found: LogSlice, error: OSError) -> NoReturn:
-        """Handle an I/O error on a slice that `read` returned. Raises like `read`."""
+        """Report an I/O error to the log, and raise it as one of the errors of `read`.
+
+        `read` only locates the batches. Call this if loading the bytes of its result `found` fails.
+        """
         log = self.usable_log
         if found.origin is not log.damage:  # the replica has moved to another disk
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
@@ -342,7 +354,10 @@ class Partition(Replica):
         return None if found is None else (found[0], max(found[1], log.log_start_offset))
 
     def readable_replicas(self) -> list[tuple[int, int, int]]:
-        """Return (broker id, log start offset, log end offset) of each connected ISR member."""
+        """Return (broker id, log start offset, log end offset) of each connected ISR member.
+
+        The leader chooses a consumer's preferred read replica from this list (KIP-392).
+        """
         start, end = self.start_offset, self.log_end_offset
         is_tiered = self.usable_log.config.is_tiered  # then every replica can read the archive
         found = [(self.machine.leader_id, start, end)] if self.machine.leader_id is not None else []

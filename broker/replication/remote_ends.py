@@ -63,7 +63,10 @@ class RemoteEnds:
         return None if report is None else report[:2]
 
     def report(self, topic: str, index: int) -> Report | None:
-        """Return the cached offsets or None, and mark the partition for the next refresh."""
+        """Return a partition's cached offsets, or None if there are none yet.
+
+        The partition's leader is queried for new values after the current metrics scrape.
+        """
         if len(self._missed) < PARTITIONS_MAX:
             self._missed[topic, index] = None
         return self._known.get((topic, index))

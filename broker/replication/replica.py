@@ -56,7 +56,11 @@ class PartitionHost(Protocol):
     def high_watermark_moved(self, partition: Replica) -> None: ...
     def request_flush(self, partition: Replica) -> None: ...
     def follower_wrote(self, partition: Replica, has_dropped: bool) -> None:
-        """Called after a follower's write. `has_dropped` means that a full disk refused batches."""
+        """Acknowledge to the leader what this follower has just written or synced.
+
+        `has_dropped` means that a full disk refused batches. The follower then stops replicating
+        the partition instead, and tries again later.
+        """
         ...
 
     def disk_delay(self, partition: Replica) -> DiskDelay: ...
@@ -70,19 +74,28 @@ class PartitionHost(Protocol):
         ...
 
     def damage_changed(self, partition: Replica) -> None:
-        """Notify broker/repair that damage in the log was found or repaired, or that a producer has
-        resent a batch whose stored copy is damaged."""
+        """Notify broker/repair that damage in the log was found or repaired.
+
+        This is also called when a producer resends a batch whose stored copy is damaged, because
+        the resent batch can repair the log.
+        """
         ...
 
     @property
     def sends_placeholders(self) -> bool:
-        """Whether all followers understand the placeholder that is sent for damaged batches."""
+        """Whether a leader may send followers a placeholder for batches that are damaged on disk.
+
+        The placeholder marks those offsets as damaged in the follower's log, so that replication
+        can continue past them. It needs metadata.version 28.
+        """
         ...
 
     def log_diverged(self, partition: Replica) -> None:
         """Take a follower offline because its log cannot be continued from the leader's.
 
-        Its folder is kept under a new name, and the leader's log is copied (SAFETY rule 22).
+        For example, the follower may have committed records that the leader lacks. To preserve
+        them, the follower's folder is renamed. The leader's log is then copied from the start
+        (SAFETY rule 22).
         """
         ...
 
@@ -260,7 +273,8 @@ class Replica:
     def counted_end(self) -> int:
         """This replica's log end offset, as used to compute the high watermark.
 
-        This is the end of the written records, or of the synced records if `flush.messages=1`.
+        Batches that are still queued for writing do not count. With `flush.messages=1`, only synced
+        batches count.
         """
         log = self.usable_log
         return log.recovery_point if self.durable else log.written_end_offset

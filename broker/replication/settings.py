@@ -76,11 +76,13 @@ class ReplicationSettings:
     def silence_ms_max(self) -> int:
         """How long a follower may be unresponsive before it leaves the ISR (health/peer_watch.py).
 
-        The leader assumes that it is isolated if at least min.insync.replicas followers are
-        unresponsive and the rest of the ISR is below that minimum. It then hands the leadership to
-        one of those followers.
+        Unresponsive followers can also mean that the leader itself is isolated. The leader assumes
+        so if min.insync.replicas cannot be met without those followers, but can be met by them
+        alone. It then hands the leadership to one of them.
 
-        This time should be well below replica.lag.time.max.ms. Otherwise an isolated leader would
-        first remove its followers from the ISR for lagging, and have none to hand over to.
+        The value is broker.session.timeout.ms or half of replica.lag.time.max.ms, whichever is
+        lower, but at least three times `keepalive_ms`. It should be well below the lag limit.
+        Otherwise an isolated leader would first remove its followers from the ISR for lagging, and
+        have none to hand over to.
         """
         return max(min(self.lease_ms, self.replica_lag_ms_max // 2), 3 * self.keepalive_ms)

@@ -34,9 +34,10 @@ class TailBudget:
         self._recent: deque[tuple[int, int, _Batches, int]] = deque()  # the oldest first
 
     def admit(self, batches: _Batches, base_offset: int, size: int, now_ms: int) -> bool:
-        """Reserve memory for a batch, evicting expired or old ones. Return whether it fits.
+        """Reserve memory for a batch in a RecentBatches cache, and return whether it fits.
 
-        The caller stores the batch at `batches[base_offset]`. Eviction removes it from there.
+        This may evict the oldest batches of any partition. If the batch fits, the caller stores it
+        at `batches[base_offset]`. A later call evicts it by deleting that entry.
         """
         recent, size, expired_max = self._recent, size + _OVERHEAD_BYTES, 8
         while recent and (
@@ -80,7 +81,8 @@ class RecentBatches:
     def read(self, offset: int, end_offset: int, bytes_max: int, now_ms: int) -> bytes | None:
         """Return the batches that cover exactly [offset, end_offset).
 
-        Return None if one is not cached, or if they exceed `bytes_max` or RECENT_READ_MAX.
+        Return None if a batch is not cached or has expired, if their total size exceeds
+        `bytes_max`, or if there are more than RECENT_READ_MAX batches.
         """
         found: list[bytes] = []
         while offset < end_offset:
@@ -110,7 +112,10 @@ class Tail:
         self._size = 0
 
     def append(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
-        """Cache a batch, first clearing a cache that is full or does not end at `base_offset`."""
+        """Cache a batch, if memory allows.
+
+        The cache is cleared first if it is full, or if the batch does not follow its last batch.
+        """
         size = len(batch)
         if self._ends and self._ends[-1] != base_offset:
             self.clear()

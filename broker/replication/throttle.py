@@ -62,6 +62,8 @@ class ThrottledReplicas:
 
     They come from the topic's `{leader,follower}.replication.throttled.replicas`. A listed broker
     is limited only if its `{leader,follower}.replication.throttled.rate` is set too.
+
+    Traffic to a follower that is in the ISR is never throttled.
     """
 
     leaders: frozenset[int] | None
@@ -98,8 +100,8 @@ def throttled_in(
 
     - The replicas that are being added are throttled.
     - The leader is throttled only if the ISR meets min.insync.replicas and contains every existing
-      replica that the reassignment keeps. Otherwise the leader's throttle would also delay an
-      existing follower's return to the ISR.
+      replica that the reassignment keeps. The reason is that a leader's throttle slows all
+      followers outside the ISR, so it would also delay an existing follower's return.
     """
     if not partition.move_reason:
         return throttled_replicas(configs, partition.index)

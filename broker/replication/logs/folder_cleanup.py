@@ -1,11 +1,15 @@
 """Cleans up partition folders that no replica uses (SAFETY rule 24).
 
+What happens to such a folder depends on the cluster metadata:
+
 - If the topic is permanently deleted, the folder is removed.
 - If the topic can still be undeleted, the folder is *kept*. When a disk is nearly full, kept
   folders are removed, starting with the topic that was deleted first.
-- If the partition has moved to other brokers, the folder gets the suffix `-stray`.
+- If the partition has moved to other brokers, the folder gets the suffix `-stray`. The broker never
+  opens or removes a folder with that suffix.
 - If the metadata does not know the topic, the folder is reported to the operator. It gets the
-  suffix `-stray` only when another topic needs its name.
+  suffix `-stray` only when another topic needs its name, or at once if it was being kept for
+  undeletion.
 
 Below metadata.version 27 deleted topics are not recorded, so every folder of an unknown topic gets
 the suffix `-stray` at once.
@@ -139,7 +143,10 @@ class FolderCleanup:
         self._full = full - self._full
 
     async def _remove_oldest(self, directory: LogDirectory) -> bool:
-        """Remove the folders of the topic that was deleted first. Return whether there were any."""
+        """Free space in `directory` by removing the folders of one topic kept for undeletion.
+
+        Choose the topic that was deleted first. Return False if there is no such topic.
+        """
         topic_ids = {folder.topic_id for folder in self._kept if folder.directory is directory}
         oldest = next((i for i in self._metadata.state.deleted_partitions if i in topic_ids), None)
         doomed = {f for f in self._kept if f.topic_id == oldest and f.directory is directory}

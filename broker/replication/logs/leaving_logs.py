@@ -14,8 +14,12 @@ if TYPE_CHECKING:
 class LeavingLogs:
     """Keeps the log of a removed replica open, in case the leader's log needs a repair from it.
 
-    broker/repair/handover.py decides how long the log stays open. `clean_up` is called when a log
-    is closed but not deleted.
+    A replica that a reassignment removes may have the only intact copy of a batch. Its log is
+    therefore deleted only after the leader's log has been checked for damage
+    (broker/repair/handover.py).
+
+    `clean_up` is called when a log is closed but not deleted, so that FolderCleanup handles its
+    folder.
     """
 
     def __init__(self, logs: LogManager, clean_up: Callable[[], object]) -> None:
@@ -34,8 +38,8 @@ class LeavingLogs:
     def keep(self, log: Log, *, is_copied: bool) -> bool:
         """Keep the log open if a repair could use it, and return whether it is kept.
 
-        `is_copied` means that a new replica has copied the leader's whole log, so the leader need
-        not check that log for damage again.
+        `is_copied` means that a new replica has copied the leader's whole log. Copying reveals any
+        damage, so the leader can skip its own check.
         """
         if self.on_kept is None or not log.usable or log.log_start_offset == log.log_end_offset:
             return False

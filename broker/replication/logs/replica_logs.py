@@ -41,8 +41,10 @@ class ReplicaHost(Protocol):
         ...
 
     def must_be_seeded(self, topic: TopicMetadata) -> bool:
-        """Whether the topic is being restored from the archive (object storage). No
-        empty log may then be created."""
+        """Whether the topic is being restored from the archive (object storage).
+
+        If so, a replica without a folder must wait for its download, instead of starting empty.
+        """
         ...
 
     def report_failed(self) -> None:
@@ -55,7 +57,7 @@ class ReplicaHost(Protocol):
         ...
 
     def drop_log(self, key: PartitionKey) -> None:
-        """Close a log that is not assigned to this broker."""
+        """Close a log that is not assigned to this broker. Its files may be deleted too."""
         ...
 
     def let_go(self, key: PartitionKey) -> None:
@@ -73,10 +75,11 @@ class ReplicaLogs:
     - Damaged: the log has lost synced records or its first segments, or it has committed records
       that the leader lacks (it has *diverged*).
 
-    A damaged log is replaced with a copy of the leader's only once the controller knows of the
-    damage and another broker leads. Otherwise the empty replacement could be elected. The old
-    folder is renamed, never deleted. If no other replica has all data, the partition has no leader
-    until an operator accepts the loss with an unclean election.
+    To replace a damaged log, the replica starts an empty one and copies the leader's. It first
+    waits until the controller knows of the damage and another broker leads. Otherwise the replica
+    could be elected while its log is empty. The old folder is renamed, never deleted. If no other
+    replica has all data, the partition has no leader until an operator accepts the loss with an
+    unclean election.
 
     While a topic is restored from the archive, a replica is *unseeded* until
     broker/archive/seeding.py has built its folder. Other logs open meanwhile.
@@ -142,7 +145,11 @@ class ReplicaLogs:
             self._host.report_failed()
 
     def seeded(self, key: PartitionKey, *, is_empty: bool = False) -> None:
-        """Queue a restored replica's log for opening. `is_empty` allows creating an empty log."""
+        """Queue a replica's log for opening, now that its restore from the archive has ended.
+
+        `is_empty` means that the restore built no folder, for example because the archive has no
+        records of the partition. The replica may then start with an empty log.
+        """
         del self.unseeded[key]
         if is_empty:
             self._without_seed.add(key)
@@ -151,8 +158,8 @@ class ReplicaLogs:
     def note_diverged(self, key: PartitionKey, ending: str | None = DIVERGED_ENDING) -> None:
         """Mark the replica as damaged, so that the controller removes it from the ISR.
 
-        If `ending` is a suffix, the folder is later renamed with it, and the log is replicated
-        again. If `ending` is None, the replica keeps its log and catches up.
+        The folder is later renamed to end in `ending`, such as `-diverged`, and the log is copied
+        from the leader again. If `ending` is None, the replica keeps its log and catches up.
         """
         self.failed[key] = ReplicaState.DAMAGED
         self._diverged[key] = ending
@@ -247,8 +254,11 @@ class ReplicaLogs:
     def on_metadata(self, name: str, partition: PartitionMetadata) -> None:
         """Queue a damaged replica's log for replacement, if the new metadata makes that safe.
 
-        It is safe once the controller knows of the damage and another broker leads, or once an
-        unclean election has made this replica the leader. `name` is the topic's name.
+        The replacement starts empty, so it must not be elected by accident. Replacing is safe once
+        the controller knows of the damage and another broker leads. It is also allowed once an
+        operator has accepted the loss, by making this replica the leader in an unclean election.
+
+        `name` is the topic's name.
         """
         key = (partition.topic_id, partition.index)
         if self.failed.get(key) is not ReplicaState.DAMAGED:
@@ -375,7 +385,11 @@ class ReplicaLogs:
 def _open_some(
     openers: list[Callable[[], Log | Exception]], cancelled: threading.Event
 ) -> list[Log | Exception]:
-    """Open logs in order, blocking. Stop after an error, a long recovery or a cancellation."""
+    """Call `openers` in order, and return the log or the error of each one called. This blocks.
+
+    Stop early after an error other than NoFolder, or when `cancelled` is set. Also stop after a log
+    that needed a long recovery, so that the logs opened so far can start to serve.
+    """
     outcomes = []
     for opener in openers:
         outcome = opener()
