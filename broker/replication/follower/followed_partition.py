@@ -15,8 +15,10 @@ logger = logging.getLogger(__name__)
 
 
 class Diverged(Exception):
-    """The leader lacks the follower's records in [first_offset, end_offset), which may be
-    committed."""
+    """Raised instead of truncating a follower's log, if that could remove committed records.
+
+    The records in question are at [first_offset, end_offset). The leader lacks them.
+    """
 
     def __init__(self, first_offset: int, end_offset: int) -> None:
         super().__init__(f"offsets {first_offset} to {end_offset - 1}")
@@ -215,7 +217,9 @@ class FollowedPartition:
         received.
 
         With `keeps_copy`, the replica is first reported to the controller as damaged, and the old
-        log is kept in a renamed folder. Otherwise the old records are deleted.
+        log is kept in a renamed folder. This is for a replica that could be elected, or that may
+        have committed records that the leader lacks. Without `keeps_copy`, the old records are
+        deleted, and the log restarts at `log_start_offset`.
         """
         partition = self.partition
         log = partition.usable_log

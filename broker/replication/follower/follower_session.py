@@ -46,8 +46,8 @@ class FollowerSession:
     """The follower's protocol logic for one replication stream, without network I/O.
 
     The follower appends only at its log end offset. It acknowledges data only after the write, or
-    after the fsync if flush.messages=1. It ignores frames of unknown subscriptions (SAFETY rule
-    10).
+    after the fsync if flush.messages=1. It ignores data that arrives for an unknown subscription,
+    such as one that has ended (SAFETY rule 10).
 
     Each partition is in one of three states:
 
@@ -59,12 +59,17 @@ class FollowerSession:
     periodically, to truncate records that the leader lacks and to learn the high watermark and the
     log start offset. Retention and DeleteRecords need those offsets to free space.
 
-    A throttled replica (KIP-73) delays its acknowledgements while it catches up. The leader limits
-    each partition's unacknowledged bytes, so only that partition slows down.
+    A throttled replica (KIP-73) delays its acknowledgements while it catches up. The leader stops
+    sending a partition that has too many unacknowledged bytes, so the delay slows that partition
+    and no other.
 
-    The callback `wake` schedules sending the next message, and `flush` sends it at once.
-    `elsewhere` moves a partition to the other of the two streams. `requests` yields ascending
-    request numbers for both streams. `throttle` is shared by all streams of this broker.
+    The caller supplies:
+
+    - `wake`, which schedules sending the next message, and `flush`, which sends it at once.
+    - `elsewhere`, which moves a partition from the in-sync to the catch-up stream, or back.
+    - `requests`, which yields ascending numbers for SUBSCRIBE requests. Both streams share it, so
+      that the leader can recognize a stale request on either.
+    - `throttle`, the rate limit for throttled replicas, which all streams of this broker share.
     """
 
     def __init__(
@@ -112,7 +117,8 @@ class FollowerSession:
 
     @property
     def paused(self) -> bool:
-        """Whether any partition is paused. `on_tick` subscribes such partitions again."""
+        """Whether any partition waits to subscribe again after a refusal, cancellation or error.
+        `on_tick` retries such partitions."""
         return bool(self._paused)
 
     def follow(self, partition: Replica) -> None:
@@ -251,7 +257,8 @@ class FollowerSession:
         """Empty the follower's log and replicate it again from offset `log_start`, because it may
         lack a tombstone or transaction marker that the leader has compacted away (compaction.py).
 
-        This is postponed while the leader's log may be damaged, or the follower has queued writes.
+        This is postponed while the leader's log may be damaged, because a repair may need the
+        follower's records. It also waits for the follower's queued writes.
         """
         self._leave(followed, tell=True)
         if leader_log.may_have_damage:
@@ -484,7 +491,8 @@ class FollowerSession:
         self._paused[followed] = None
 
     def _leave(self, followed: FollowedPartition, *, tell: bool) -> None:
-        """End the partition's request, subscription or pause. Send UNSUBSCRIBE only if `tell`."""
+        """Stop replicating the partition: forget its pending SUBSCRIBE request, its subscription or
+        its scheduled retry. With `tell`, send UNSUBSCRIBE if the partition was subscribed."""
         if followed.request is not None:
             self._requests.pop(followed.request, None)
             followed.request = None

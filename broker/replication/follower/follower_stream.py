@@ -99,7 +99,8 @@ class FollowerStream:
             self._wanted.clear()
 
     def keep_open(self) -> None:
-        """Connect even without partitions to follow, and restart the stream's idle time-out."""
+        """Connect even without partitions to follow, so that both brokers can see that the other
+        responds. An unused stream closes `idle_ms_max` after the last call."""
         self._used_ms = self._clock.now_ms()
         self._wanted.set()
 
@@ -318,7 +319,8 @@ class FollowerStreams:
         return stream
 
     def keep_open(self, leader_id: int) -> None:
-        """Open the in-sync stream to `leader_id` even if unused, and restart its idle time-out."""
+        """Keep the in-sync stream to `leader_id` open for another `idle_ms_max`, even without
+        partitions to follow, so that both brokers can see that the other responds."""
         self._stream_to(leader_id, catch_up=False).keep_open()
 
     def take_silence(self, leader_id: int) -> bool:

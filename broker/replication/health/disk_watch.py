@@ -56,7 +56,8 @@ class DiskWatch:
         return NO_DELAY if log is None else self._reported[log.directory][partition.durable]
 
     def watch(self, partition: Replica) -> None:
-        """Check the partition's ISR within half a second, because a replica has a slow disk."""
+        """Schedule one extra ISR check of the partition within half a second, so that a replica
+        with a slow disk is removed promptly."""
         self._watched[partition] = None
 
     def problems(self) -> Iterator[Problem]:

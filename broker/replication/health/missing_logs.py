@@ -31,8 +31,9 @@ logger = logging.getLogger(__name__)
 class MissingLogs:
     """Keeps a replica from leading if its folder is gone after `ottla topic undelete`.
 
-    It adds the replica to `failed` and sets the event `changed`, so that the broker reports the
-    replica to the controller as damaged.
+    Such a replica is added to `failed`, the broker's table of replicas without a usable log. The
+    event `changed` is then set, so that the broker reports the replica to the controller as
+    damaged.
     """
 
     def __init__(
@@ -61,7 +62,12 @@ class MissingLogs:
             )
 
     def may_open(self, topic: TopicMetadata, index: int) -> bool:
-        """Whether a replica may open or create its log. Call this whenever its metadata changes."""
+        """Whether a replica may open or create its log. Call this whenever the partition's metadata
+        changes, since the call also starts and ends the replica's report as damaged.
+
+        If the folder is gone after an undelete, the replica must first leave the ISR and the ELR.
+        It may then create a log once another broker leads, or an unclean election chooses it.
+        """
         key, info, name = (topic.topic_id, index), topic.partitions[index], f"{topic.name}-{index}"
         if key not in self.missing:
             if (

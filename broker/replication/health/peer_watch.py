@@ -1,16 +1,19 @@
 """Detects broken connections to live brokers, long before their replicas count as lagging.
 
 Leaders send keep-alive messages and followers respond. A follower is *silent* once it has sent
-nothing for `ReplicationSettings.silence_ms_max`. A leader is silent after half that time.
+nothing for `ReplicationSettings.silence_ms_max`. A leader is silent after half that time, so that
+its followers notice before it gives up the leadership.
+
+This broker reacts to silence as follows:
 
 - A silent follower leaves the ISRs of the partitions that this broker leads.
 - This broker may be the one that is cut off. It assumes so if at least min.insync.replicas
   followers are silent and the rest of the ISR is below that minimum. It then hands the leadership
   to a silent follower (state/isr_change.py).
 - A silent leader is reported to the operator, and this broker keeps reconnecting.
-- If this broker cannot fetch from a peer, it does not add that peer to the ISR of a partition whose
-  preferred leader the peer is. Once added, the peer would be elected, be unreachable for its
-  followers and give up the leadership, again and again.
+- A broker that is silent as a leader may still follow partitions that this broker leads. It may not
+  join the ISR of those for which it is the preferred leader. Otherwise it would be elected, be
+  unreachable for its followers and give up the leadership, again and again.
 
 Silence is measured per broker, not per partition, and excludes time in which this process is paused
 or overloaded. The time-out restarts when the peer registers again, and a follower's time-out also
@@ -45,8 +48,9 @@ TICK_MS = 250
 class PeerWatch:
     """Tracks for how long each other broker has not responded.
 
-    `is_opening` returns whether this broker is still opening logs. Until they are open, it stays
-    connected to all live brokers, so that no leader considers it silent.
+    `is_opening` returns whether this broker is still opening logs. Until they are open, this broker
+    keeps a stream to every live broker, even with nothing to replicate yet. Otherwise its leaders
+    would consider it unresponsive, and remove it from their ISRs.
     """
 
     def __init__(
@@ -79,7 +83,8 @@ class PeerWatch:
         connect (see `on_leader`)."""
 
     def on_leader(self, partition: Replica) -> None:
-        """Give a new leader's followers time to connect before they can count as silent."""
+        """Start a grace period, because this broker has become the partition's leader. The
+        followers get `silence_ms_max` to connect before silence can remove them from the ISR."""
         key = (partition.topic_id, partition.index)
         self._new_leaderships[key] = self._counted_ms
         self._new_leaderships.move_to_end(key)

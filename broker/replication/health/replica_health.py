@@ -68,7 +68,8 @@ class ReplicaHealth:
         return states
 
     def log_failed(self, partition: Replica) -> None:
-        """Record an unusable log, and check for failed or full directories."""
+        """Handle a storage error of `partition`. If only its log is unusable, mark the replica as
+        damaged or offline for the controller. Also check for failed or full log directories."""
         log = partition.log
         if log is None:
             return
@@ -81,8 +82,12 @@ class ReplicaHealth:
         self._look_at_directories()
 
     def log_diverged(self, partition: Replica, ending: str = DIVERGED_ENDING) -> None:
-        """Take a replica offline to copy the leader's log again. The replica's old folder is
-        renamed with the suffix `ending`."""
+        """Take a follower offline because its log is damaged, or cannot be continued from the
+        leader's.
+
+        The replica is reported to the controller as damaged. Its folder is later renamed with the
+        suffix `ending`, and the leader's log is copied again.
+        """
         key = (partition.topic_id, partition.index)
         partition.go_offline()
         self._streams.unfollow(key)
@@ -90,7 +95,8 @@ class ReplicaHealth:
         self._changed.set()
 
     def look(self, partitions: Iterable[Replica] | None = None) -> None:
-        """Check all log directories, and check `partitions` (default: all) for damaged logs."""
+        """React to log directories that have failed or filled up, and take those of `partitions`
+        (default: all) offline whose log is damaged."""
         self._look_at_directories()
         for partition in [*self._partitions.values()] if partitions is None else partitions:
             log = partition.log
@@ -128,7 +134,8 @@ class ReplicaHealth:
 def disk_problems(
     logs: LogManager, without_descriptors: Mapping[PartitionKey, str]
 ) -> Iterator[Problem]:
-    """Report offline or full log directories, and logs that lack a file descriptor."""
+    """Report offline or full log directories, and logs that could not be opened because the process
+    ran out of file descriptors. `without_descriptors` has the error text of each such log."""
     for directory in logs.directories:
         if directory.offline:
             yield Problem(

@@ -26,7 +26,7 @@ Done = Callable[[bytes | OSError], None]
 
 
 class SliceReader(Protocol):
-    """Reads log slices for a LeaderSession."""
+    """Reads byte ranges of segment files (LogSlice) that the leader needs for a follower."""
 
     def is_cached(self, found: LogSlice) -> bool: ...
 

@@ -47,8 +47,11 @@ def append_copied(partition: Replica, batches: bytearray, record_count: int) -> 
 
 
 def begin_at(partition: Replica, offset: int) -> None:
-    """Make a log that never had a record start at `offset`. The followers must then compare their
-    logs with the leader's again."""
+    """Make a new log start at `offset` instead of 0, so that mirrored records keep their offsets.
+
+    The log must never have had a record. Replication to the followers restarts, so that their logs
+    move to `offset` too.
+    """
     partition.check_leader(-1)
     log = partition.usable_log
     check(log.log_end_offset == 0, "only a new log may skip offsets", partition=partition)

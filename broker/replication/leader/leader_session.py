@@ -49,7 +49,9 @@ class LeaderSession:
     A session serves at most `subscriptions_max` partitions. A partition's unacknowledged data is
     limited to `partition_credit_bytes` plus one batch. send_queue.py limits the stream as a whole.
 
-    - `find` returns a partition or raises ProtocolError.
+    The caller supplies three callbacks:
+
+    - `find(topic_id, index)` returns this broker's replica, or raises ProtocolError.
     - `wake` schedules a call of `next_message`, and must be cheap.
     - `flush` calls `next_message` at once.
     """
@@ -252,7 +254,8 @@ class LeaderSession:
         self._tell(frames.frame(frames.OTHER_STREAM, subscription.number))
 
     def drop(self, subscription: Subscription) -> None:
-        """Forget a subscription. Its late acknowledgements are ignored."""
+        """Stop sending for a subscription, without notifying the follower. Acknowledgements that
+        still arrive for it are ignored."""
         if self._subscriptions.pop(subscription.number, None) is None:
             return
         subscription.active = False
@@ -347,10 +350,11 @@ class LeaderSession:
             self._queue.add(subscription)
 
     def _go_on_throttled(self, subscription: Subscription) -> None:
-        """Move a throttled follower to the in-sync stream if it has caught up, or else requeue it.
+        """After a send to a throttled follower, move the partition to the in-sync stream if the
+        follower has nearly caught up. Otherwise queue the partition for its next send.
 
-        The check runs right after a send, so that a follower that has caught up need not wait for
-        the throttle again.
+        Checking at the next send instead would make a caught-up follower wait for the throttle once
+        more.
         """
         try:
             arrived = subscription.has_arrived()
@@ -401,7 +405,8 @@ class LeaderSession:
     def _read_cold(
         self, subscription: Subscription, found: LogSlice, *, is_for_look_up: bool
     ) -> None:
-        """Read `found` in a thread, then requeue the subscription.
+        """Read the file range `found`, which is not in the page cache, in a thread. Then queue the
+        subscription for sending again.
 
         With `is_for_look_up`, the bytes are not sent. They are only loaded into the page cache, so
         that locating the follower's next batch in the log does not block the event loop.

@@ -46,8 +46,12 @@ def check_deletion(partition: Replica, offset: int) -> int:
 
 
 def needs_floor(partition: Replica) -> bool:
-    """Whether deleting records requires storing the new log start offset in the cluster metadata
-    first. True for tiered topics, where that stored offset hides the archived records below it."""
+    """Whether the new log start offset must be stored in the cluster metadata before records are
+    deleted. The stored offset is called the *floor*.
+
+    This is true for tiered topics, which also have records in the archive. The floor hides the
+    archived records below it.
+    """
     log = partition.usable_log
     return log.config.is_tiered or partition.host.remote_tier.is_tiered(log)
 

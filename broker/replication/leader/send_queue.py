@@ -76,8 +76,12 @@ class Gathering:
         return self._bytes >= GATHER_BYTES
 
     def add(self, subscription: Subscription, *, is_all: bool) -> None:
-        """Record that the message being built has data of `subscription`. If `is_all` is false,
-        more data remains, and the following message is not held back."""
+        """Record that the message being built has data of `subscription`, so that new data can wait
+        for its acknowledgement.
+
+        `is_all` means that the data reaches the leader's log end. If it does not, the following
+        message is not held back, since more data is ready.
+        """
         # Do not wait for an acknowledgement that an fsync, a slow disk or a large frame delays.
         if not (subscription.partition.durable or subscription.slow or subscription.large):
             self._awaited = subscription
@@ -196,11 +200,14 @@ class SendQueue:
             self._wake()
 
     def add_or_gather(self, subscription: Subscription) -> None:
-        """Queue a subscription, or hold its data back for batching if no acks=all producer waits.
+        """Queue a subscription for sending, or hold its data back to send more in one frame.
 
-        The data is held until the partition's previous frame is acknowledged. If the
-        acknowledgement is late (LATE_MS), the data is held until ARRIVAL_MS_MAX after that frame
-        was sent: fewer messages leave a busy broker more time for producers.
+        Data is held only if no acks=all producer waits for it, and less than UNAWAITED_BYTES have
+        collected. It is released when the partition's previous frame is acknowledged, or at the
+        latest about ARRIVAL_MS_MAX after that frame was sent.
+
+        A late acknowledgement (LATE_MS) does not release the data. It indicates a busy broker, and
+        fewer messages leave that broker more time for producers.
         """
         if (
             subscription.partition.feed.awaited_end_offset > subscription.position
@@ -235,9 +242,10 @@ class SendQueue:
     # ---- sending
 
     def send(self, parts: list[Buffer], bytes_max: int, send: Send) -> int:
-        """Call `send` at most once per queued subscription, and return the bytes added to `parts`.
+        """Fill the message `parts` from the queued subscriptions, and return the bytes of batches
+        added. The total can exceed `bytes_max` by one batch.
 
-        The total can exceed `bytes_max` by one batch.
+        The callback `send` adds one subscription's batches to the message.
         """
         if self._deferred:
             now_ms = self._clock.now_ms()
@@ -367,7 +375,8 @@ class SendQueue:
         subscription.in_flight.clear()
 
     def speed_changed(self, subscription: Subscription) -> None:
-        """Update the byte counts and queues after the follower's disk became slow or recovered."""
+        """Handle a follower's disk becoming slow or recovering. Replicas on slow disks have their
+        own limit on unacknowledged bytes, so the subscription's bytes move to the other count."""
         held = subscription.in_flight_bytes
         self.slow_in_flight_bytes += held if subscription.slow else -held
         if subscription.queued and not subscription.slow and subscription in self._slow:

@@ -57,7 +57,10 @@ class Refused(Exception):
 
 
 class ReplicationService:
-    """Serves this broker's followers. `find` returns a replica or raises ProtocolError."""
+    """Accepts and serves the replication streams that followers open to this broker.
+
+    `find(topic_id, index)` returns this broker's replica of a partition, or raises ProtocolError.
+    """
 
     def __init__(
         self,

@@ -174,7 +174,8 @@ class Subscription:
         )
 
     def reported_full(self, log_start_offset: int) -> None:
-        """Record the log start offset of a follower whose disk is too full to receive data."""
+        """Record the log start offset of a follower whose disk is too full to receive data. A
+        DeleteRecords request may be waiting for that offset."""
         partition = self.partition
         partition.run(partition.machine.on_full_follower(self.follower_id, log_start_offset))
 
@@ -187,8 +188,11 @@ class Subscription:
     # ---- from the follower
 
     def progressed(self, log_end_offset: int) -> None:
-        """Pass the follower's acknowledged offset to the state machine. Offsets on the catch-up
-        stream are ignored, so that a follower cannot join the ISR while it uses that stream."""
+        """Pass the follower's acknowledged offset to the partition's state machine.
+
+        Offsets on the catch-up stream are ignored. Otherwise the follower could join the ISR there,
+        and acks=all producers would wait for a stream that carries backlogs and throttled data.
+        """
         if self.catch_up:
             return
         partition = self.partition
@@ -319,8 +323,9 @@ class Subscription:
     def belongs_elsewhere(self, found: tuple[list[Buffer], int] | LogSlice | None) -> bool:
         """Whether the follower should switch streams, given the result of `find` (SAFETY rule 11).
 
-        An ISR member stays on the in-sync stream, because acks=all waits for it. For other
-        followers the lag decides: see FAR_BYTES, NEAR_BYTES and THROTTLED_NEAR_BYTES.
+        An ISR member stays on the in-sync stream, because acks=all waits for it. Any other follower
+        moves to the catch-up stream when it is far behind, and returns when it has nearly caught
+        up. The thresholds are FAR_BYTES, NEAR_BYTES and THROTTLED_NEAR_BYTES.
         """
         if found is None:
             return self.catch_up

@@ -1,7 +1,9 @@
 """Tracks the requests that wait for the high or the low watermark. No I/O.
 
-A waiter is released once the watermark is at or above its offset. Waiters need no leader epoch,
-because a change of epoch fails all waiters (tests/SAFETY.md, rule 8).
+A *waiter* is such a request: for example, an acks=all write waits for the high watermark, and
+DeleteRecords for the low watermark. A waiter is released once the watermark is at or above its
+offset. Waiters need no leader epoch, because a change of epoch fails all waiters (tests/SAFETY.md,
+rule 8).
 """
 
 from __future__ import annotations
@@ -94,7 +96,8 @@ class LowWatermark:
     def offset_of_followers(
         followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
     ) -> int:
-        """The lowest log start offset of the live followers, or OFFSET_MAX if there are none."""
+        """The lowest log start offset of the live followers, or OFFSET_MAX if there are none. It is
+        -1 while a live follower has not reported its offset."""
         lowest = OFFSET_MAX
         for replica, follower in followers.items():
             broker = brokers.get(replica)

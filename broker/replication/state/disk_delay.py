@@ -55,8 +55,12 @@ NO_DELAY: Final = DiskDelay()
 
 
 def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: int) -> bool:
-    """Whether a disk whose writes take `delay_ms` is too slow for the ISR. At least HEALTHY_MIN of
-    `others` must be far faster, and at least `required_in_sync` (the minimum ISR size)."""
+    """Whether a disk whose writes take `delay_ms` is too slow for the ISR.
+
+    `others` are the delays of the other ISR members. The disk is too slow if `delay_ms` is at least
+    SLOW_MS, and enough of the others are at least FACTOR times faster. Enough means HEALTHY_MIN or
+    `required_in_sync` (the minimum ISR size), whichever is larger.
+    """
     if delay_ms < SLOW_MS:
         return False
     # The real delay can be almost twice the rounded one.
@@ -82,7 +86,8 @@ class DelayHistory:
 
     @property
     def is_slow(self) -> bool:
-        """Whether the disk was slow for 4 s, and has not recovered yet (see RECOVERY_MS_MAX)."""
+        """Whether the disk was slow for 4 s, and has not stayed fast for its recovery time since.
+        That time starts at 10 s and doubles with each relapse, up to RECOVERY_MS_MAX."""
         return bool(self._held_ms)
 
     @property

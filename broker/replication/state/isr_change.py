@@ -10,12 +10,16 @@ controller elects another member. A replica with a slow disk joins only if the I
 faster members.
 
 Silent followers can mean that the leader itself is cut off. The leader therefore *resigns* if
-min.insync.replicas cannot be met without the silent followers, but can be met by them alone. It
-proposes one of them as its successor. The proposed ISR contains only that successor, for two
-reasons:
+min.insync.replicas cannot be met without the silent followers, but can be met by them alone. An
+example is a partition with three replicas and min.insync.replicas=2, whose two followers are both
+silent.
+
+To resign, the leader proposes an ISR that consists of one silent member, its successor. The other
+members are left out for two reasons:
 
 - The former members must stay electable, in case the successor is dead. An ISR of one is below
-  min.insync.replicas, so no record is committed without them (SAFETY rule 6).
+  min.insync.replicas, so nothing is committed, and they keep having every committed record (SAFETY
+  rule 6).
 - A leader that is alone in its ISR cannot resign. Leadership therefore does not keep moving when
   all brokers are cut off from each other.
 """
@@ -106,7 +110,11 @@ def is_too_slow(
 def _successor(
     facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
 ) -> tuple[int, ...]:
-    """Return an ISR of only the follower that should take over, or () if the leader should stay."""
+    """Choose who takes over from a leader that seems cut off from its followers.
+
+    Return an ISR of one silent (unresponsive) member. Return () if the leader should stay: the
+    silent followers on live brokers are too few for min.insync.replicas, or none is in the ISR.
+    """
     silent = [
         replica
         for replica in facts.replicas
@@ -129,10 +137,12 @@ def _may_join(
 ) -> bool:
     """Whether a follower may join the ISR.
 
-    It must have caught up recently, or the next tick would remove it again.
+    It must have reached the high watermark and the start of the leader epoch. It must also have
+    caught up within replica.lag.time.max.ms, or the next ISR check would remove it again.
 
-    The preferred leader may not join while this broker's attempts to replicate from it get no
-    response. It would be elected, be unreachable for its followers and resign, over and over.
+    The preferred leader may not join if this broker gets no response when it connects to that
+    broker as a follower. Once in the ISR, the preferred leader would be elected, be unreachable for
+    its followers and resign, over and over.
     """
     end = follower.log_end_offset
     return (

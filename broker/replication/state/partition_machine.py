@@ -4,13 +4,15 @@ Invariants, checked by property tests:
 
 - The high watermark never falls within a leader epoch. It does not advance while the ISR is smaller
   than min(min.insync.replicas, replication factor) (tests/SAFETY.md, rule 6).
-- It advances only to an offset that the whole maximal ISR has reached (SAFETY rule 5).
+- It advances only to an offset that the whole maximal ISR has reached (SAFETY rule 5). The *maximal
+  ISR* is the committed ISR plus a member that the leader has proposed to add.
 - At most one ISR change is pending. It never times out, but stays pending until the controller
   responds or metadata with a higher partition epoch arrives.
 - A waiting request succeeds only in the leader epoch in which it began (SAFETY rule 8).
 
-Only the `on_…`, `wait…` and `forget` methods change the state. The `on_…` methods return effects,
-which replica.py performs in order. README.md lists the states.
+Only the `on_…`, `wait…` and `forget` methods change the state. The `on_…` methods return *effects*:
+actions such as sending an ISR change to the controller, which replica.py performs in order.
+README.md lists the states.
 """
 
 from __future__ import annotations
@@ -232,8 +234,8 @@ class PartitionMachine:
         return effects
 
     def on_suspended(self) -> Sequence[Effect]:
-        """Stop leading until `on_resumed`, so that this replica can first copy the records that it
-        lacks from the archive."""
+        """Stop leading until `on_resumed`, even if elected. Meanwhile the replica can restore
+        records that the archive has and its own log lacks."""
         self.is_suspended = True
         if self.role is not Role.LEADER:
             return ()
@@ -389,7 +391,8 @@ class PartitionMachine:
         self, replica: int, broker_epoch: int, log_end_offset: int | None, now_ms: int
     ) -> Sequence[Effect]:
         """Record a follower's new subscription. `log_end_offset` replaces the follower's previous
-        offset, even if the previous one was higher (SAFETY rule 10).
+        offset, even if the previous one was higher: the follower may have truncated or lost records
+        since (SAFETY rule 10).
 
         If `log_end_offset` is None, the offset stays unknown until `on_progress`.
         """
@@ -442,7 +445,10 @@ class PartitionMachine:
 
     def on_arrived(self, replica: int) -> None:
         """Record that a follower has nearly caught up, and is leaving the catch-up stream (the
-        separate connection for replicas that are far behind or throttled)."""
+        separate connection for replicas that are far behind or throttled).
+
+        A throttled follower may then lag more before it is sent back to that stream.
+        """
         follower = self.followers.get(replica)
         if follower is not None:
             follower.arrived = True
@@ -467,13 +473,20 @@ class PartitionMachine:
 
     def on_silent(self, replicas: frozenset[int]) -> None:
         """Mark `replicas` as unresponsive, so that `on_tick` proposes an ISR without them.
-        Followers that are still subscribed are skipped."""
+
+        Subscribed followers are skipped. The caller closes an unresponsive follower's in-sync
+        stream first, so a subscription counts as a sign that the follower is reachable.
+        """
         for replica, follower in self.followers.items():
             if replica in replicas and follower.broker_epoch is None:  # else it is subscribed
                 follower.silent = True
 
     def on_unreachable(self, replicas: frozenset[int]) -> None:
-        """Record which brokers do not respond when this broker tries to replicate from them."""
+        """Record which brokers do not respond when this broker tries to replicate from them.
+
+        If the partition's preferred leader is among them, it may not join the ISR. It would be
+        elected, and this broker could not follow it.
+        """
         self._unreachable = replicas
 
     def on_tick(self, now_ms: int) -> Sequence[Effect]:
@@ -487,8 +500,12 @@ class PartitionMachine:
     # ---- the controller's responses
 
     def on_accepted(self, change: IsrChange, view: PartitionView, now_ms: int) -> Sequence[Effect]:
-        """Clear the pending ISR change, which the controller accepted. The caller must first pass
-        the resulting metadata, `view`, to `on_metadata`."""
+        """Handle the controller's acceptance of an ISR change.
+
+        The caller must first pass the resulting metadata, `view`, to `on_metadata`, which normally
+        clears the pending change. This method clears a change that altered nothing: the partition
+        epoch then stays the same, so `on_metadata` ignores `view`.
+        """
         effects: list[Effect] = []
         if self.pending_change is change and view.partition_epoch == self.partition_epoch:
             # The change was a no-op, so the partition epoch is the same.
@@ -530,7 +547,8 @@ class PartitionMachine:
         return None if self.log_end_offset >= next_offset else self._write_waiters.add(next_offset)
 
     def wait_deleted(self, before_offset: int, leader_epoch: int) -> int | None:
-        """Like `wait`, but until the low watermark reaches the offset. Ignores the ISR's size."""
+        """Like `wait`, but for DeleteRecords: until the leader and all live followers have saved a
+        log start offset of at least `before_offset`. Ignores the ISR size."""
         self._check_epoch(leader_epoch)
         if self.low_watermark_offset >= before_offset:
             return None
@@ -612,8 +630,8 @@ class PartitionMachine:
     def _end_of_joining(self, now_ms: int) -> int:
         """The lowest log end offset of the leader and the followers about to join the ISR.
 
-        The high watermark waits for these followers too. They must reach it to join, and under load
-        it would otherwise always stay ahead of them.
+        The high watermark waits for these followers too. A follower must reach the high watermark
+        to join. Under load, it might never do so if the high watermark kept moving ahead.
         """
         lowest = self.counted_end
         for replica, follower in self.followers.items():

@@ -29,7 +29,8 @@ class Probation:
     followers truncate.
 
     The other eligible leader replicas are the *witnesses*: each of them has all committed records.
-    The first witness that subscribes (asks to replicate) decides (tests/SAFETY.md, rule 2):
+    The leader compares its log with that of the first witness that subscribes (asks to replicate),
+    as tests/SAFETY.md, rule 2 requires:
 
     - If the witness's log is longer than the leader's, the leader *resigns*: it gives up
       leadership, and a witness is elected.
@@ -38,13 +39,16 @@ class Probation:
     A leader that resigns keeps its log. The log may be intact, since the witness's extra records
     may be uncommitted.
 
-    Until a witness subscribes, consumers and other followers wait. The leader serves them anyway
-    10 s (WAIT_MS) after the probation began. But if a waiting follower has a longer log than the
+    Until a witness subscribes, consumers and other followers wait. The leader serves them anyway 10
+    s (WAIT_MS) after the probation began. But if a waiting follower has a longer log than the
     leader, the wait has no limit: serving that follower would make it truncate records that may be
-    committed. The wait costs acks=all producers nothing. Their writes already fail, because a
-    partition has eligible leader replicas only while its ISR is too small.
+    committed.
 
-    A probation covers one leader epoch. Each new outcome calls `changed(outcome, follower_id)`.
+    The wait costs acks=all producers nothing. Their writes already fail, because a partition has
+    eligible leader replicas only while its ISR is too small.
+
+    A probation covers one leader epoch. When a follower's subscription changes `outcome`, the
+    callback `changed(outcome, follower_id)` runs.
     """
 
     leader_epoch: int

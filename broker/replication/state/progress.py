@@ -64,7 +64,11 @@ class FollowerProgress:
         self.mark = (leader_end, now_ms)
 
     def forget_position(self) -> None:
-        """Forget the offsets of a disconnected or restarted follower. Keep `last_caught_up_ms`."""
+        """Forget the offsets of a disconnected or restarted follower.
+
+        `last_caught_up_ms` is kept, so that a brief disconnect does not remove the follower from
+        the ISR.
+        """
         self.log_end_offset = None
         self.log_start_offset = None
         self.broker_epoch = None

@@ -135,8 +135,10 @@ def unpack(layout: struct.Struct, body: Buffer) -> tuple[Any, ...]:
 
 
 def iter_frames(message: Buffer) -> Iterator[tuple[int, int, memoryview]]:
-    """Yield (kind, subscription or request number, body) for each frame. Bodies are views into
-    `message`.
+    """Yield (kind, number, body) for each frame. Bodies are views into `message`.
+
+    In SUBSCRIBE and its response, the number identifies the request. In later frames about that
+    partition, it identifies the subscription that the leader has accepted.
 
     Raises DecodeError if a header or a body is incomplete.
     """

@@ -16,7 +16,7 @@ _EARLY_MS = 2
 
 
 class Sender:
-    """Writes a session's messages to its stream, in order.
+    """Writes the messages of a LeaderSession or FollowerSession to its stream, in order.
 
     `flush` writes directly, since waking a task costs more than a small write. If the write would
     block, the `run` task completes the write, and no new message is built until then.

@@ -1,6 +1,7 @@
 """The gRPC transport of a replication stream.
 
-The call is bidirectional and carries raw bytes, which avoids a serializer's copy.
+Each stream is one bidirectional gRPC call. Its messages are raw bytes, because a serializer would
+copy every batch.
 """
 
 from __future__ import annotations

@@ -24,8 +24,12 @@ class Matched:
 
 @dataclass(frozen=True, slots=True)
 class Diverging:
-    """The follower must truncate. `leader_epoch` is the leader's newest epoch that does not exceed
-    the follower's last epoch. In the leader's log it ends at `end_offset`, exclusive."""
+    """The follower's log has records that the leader's lacks, so the follower must truncate.
+
+    The fields match Kafka's OffsetForLeaderEpoch response. `leader_epoch` is the newest epoch in
+    the leader's log that is at most the epoch of the follower's last record. `end_offset` is where
+    `leader_epoch` ends in the leader's log, exclusive.
+    """
 
     leader_epoch: int
     end_offset: int
@@ -89,8 +93,11 @@ def decide_truncation(
 ) -> int:
     """Return the offset to which the follower truncates before it subscribes again.
 
-    Each truncation drops at least one record or empties the log, so the logs eventually match. If
-    the result is below `log_start_offset`, the log restarts empty at the returned offset.
+    `diverging` is the leader's response, and the other arguments describe the follower's log.
+
+    Several rounds may be needed. Each truncation drops at least one record or empties the log, so
+    the logs eventually match. If the result is below `log_start_offset`, the log restarts empty at
+    the returned offset.
     """
     own = end_offset_for(entries, diverging.leader_epoch, log_end_offset)
     if own is None:
