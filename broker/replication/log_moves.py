@@ -28,6 +28,7 @@ SYNC_BYTES: Final = 64 * 1024 * 1024
 SWAP_BYTES: Final = 1024 * 1024
 """The most bytes that a move's last step may copy, since that step blocks the event loop."""
 SWAP_STALLED_MS_MAX: Final = 50
+SWAP_RETRY_MS: Final = 200
 RETRY_MS: Final = 5_000
 LOOK_MS: Final = 1_000
 WANTED_MAX: Final = 100_000
@@ -191,8 +192,11 @@ class LogMoves:
                 await asyncio.to_thread(self._logs.moving.note_complete, copy)
                 is_noted = True
             check()
-            retired = self._maybe_swap(partition, log, copy) if saved else None
-            if retired is not None:
+            stalled_ms = max(one.directory.writer.stalled_ms for one in (log, copy))
+            if not saved or stalled_ms > SWAP_STALLED_MS_MAX:
+                await asyncio.sleep(SWAP_RETRY_MS / 1_000)
+                check()
+            elif (retired := self._maybe_swap(partition, log, copy)) is not None:
                 break
         await asyncio.to_thread(self._logs.moving.finish, copy, log.directory)
         if not log.directory.offline:
@@ -236,10 +240,8 @@ class LogMoves:
         """Replace the log with its copy. Return the old folder's new path, or None to retry later.
 
         This blocks the event loop for a few writes and a rename. The copy must therefore be nearly
-        complete, and neither disk may be stalled.
+        complete, and the caller must have checked that neither disk is stalled.
         """
-        if any(one.directory.writer.stalled_ms > SWAP_STALLED_MS_MAX for one in (log, copy)):
-            return None
         if log.damage.replay_offset is not None:  # the copy would inherit wrong producer state
             raise _GivenUp
         log.write_queued()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
 from typing import Any, cast
 
@@ -474,3 +475,22 @@ async def test_a_damaged_log_moves_after_its_repair(field, wait_ms, monkeypatch)
     moving.cancel()
     assert (broker.where(), read_all(broker.log)) == (TWO, intact)
     assert not any(one.offline for one in broker.manager.directories)
+
+
+@pytest.mark.parametrize("fault", ["stalled disk", "unwritable checkpoints"])
+def test_a_move_that_waits_for_a_disk_pauses_between_attempts(fault, monkeypatch) -> None:
+    broker = moved_broker()
+    save, began = broker.manager.housekeeping.save_log_starts, []
+
+    async def save_log_starts(logs):
+        began.append(time.monotonic())
+        return await save(logs) and (fault == "stalled disk" or len(began) > 3)
+
+    stalled_ms = property(lambda _: 1_000 if fault == "stalled disk" and len(began) <= 3 else 0)
+    monkeypatch.setattr(type(broker.log.directory.writer), "stalled_ms", stalled_ms)
+    monkeypatch.setattr(broker.manager.housekeeping, "save_log_starts", save_log_starts)
+    broker.request()
+    broker.move()
+    assert began[3] - began[0] > 0.5
+    assert broker.where() == TWO
+    broker.check_content()
