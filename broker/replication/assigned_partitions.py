@@ -243,7 +243,8 @@ class AssignedPartitions:
     def resume(self, replica: Replica) -> None:
         """Apply a suspended replica's metadata again, so that the replica can serve requests.
 
-        The replica stays suspended if the callback `self.must_wait` still returns True for it.
+        A *suspended* replica rejects requests, for example while a new leader downloads missing
+        records from the archive. It stays suspended if `self.must_wait` still returns True for it.
         """
         partition = self.partitions.get((replica.topic_id, replica.index))
         if partition is not None and partition is replica and partition.metadata is not None:
@@ -283,7 +284,8 @@ class AssignedPartitions:
             partition.set_min_insync_replicas(min_insync)
 
     def _route(self, partition: Partition) -> None:
-        """Replicate from the leader if this replica is a follower and not suspended, else stop."""
+        """Start or stop replicating the partition from its leader. Only a follower replicates, and
+        only while it is not suspended (see `resume`)."""
         if partition.machine.role is Role.FOLLOWER and not partition.machine.is_suspended:
             self._streams.follow(partition)
         else:
@@ -414,7 +416,8 @@ class AssignedPartitions:
             del self.by_name[partition.topic, partition.index]
 
     def _remove(self, key: PartitionKey) -> None:
-        """Remove a replica that was reassigned away, or whose topic was deleted or renamed."""
+        """Remove a replica that was reassigned away, or whose topic was deleted. This includes a
+        topic that has since been undeleted under another name."""
         partition = self.partitions.pop(key)
         self._forget_name(partition)
         self._streams.unfollow(key)
@@ -433,7 +436,8 @@ class AssignedPartitions:
         """Close a log that this broker does not serve any more.
 
         Delete its files only if the partition was reassigned to other brokers, or the topic is
-        deleted and `ottla topic undelete` cannot restore it (SAFETY rule 24).
+        deleted and `ottla topic undelete` cannot restore it (SAFETY rule 24). Below
+        metadata.version 27, any topic that is missing from the metadata counts as deleted.
         """
         state = self._metadata.state
         fate = fate_of(state, self._settings.node_id, *key)
@@ -446,10 +450,11 @@ class AssignedPartitions:
             self._cleanup.is_due.set()
 
     async def clean_up_folders(self) -> None:
-        """Clean up the partition folders that no replica uses, until cancelled.
+        """Delete or rename unused partition folders (logs/folder_cleanup.py), until cancelled.
 
         The metadata decides which folders are unused, so it must be up to date. The cleanup
-        therefore starts only once the controller has unfenced this broker.
+        therefore starts only once the controller has unfenced this broker, which shows that the
+        broker has caught up with the metadata.
         """
         await self._controller.unfenced.wait()
         await self._cleanup.run()

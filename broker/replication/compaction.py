@@ -3,24 +3,27 @@
 Tombstones and markers are both called *deletions* here (storage/compaction/deletions.py). A replica
 that misses one disagrees with the others for ever. For example, it keeps a key that they deleted.
 
-**Waiting.** Each follower reports to the leader up to which offset it has compacted. A follower
-that has not reported counts as offset 0. The leader sends the lowest offset to all replicas, and
-they keep every deletion above it. To shorten the wait, a replica with expired deletions asks the
-others to compact that far, even if their logs are below min.cleanable.dirty.ratio.
+**Waiting.** A deletion *expires* when delete.retention.ms allows its removal. Before a replica
+removes an expired deletion, it waits until all replicas have compacted their logs past it.
 
-**The time limit.** A deletion *expires* when delete.retention.ms allows its removal. After a
-further `wait_ms_max` (the setting ottla.compaction.replica.wait.max.ms), replicas stop waiting and
-remove it. They wait longer only if the removal would force a follower that is copying the log to
-start over.
+For this, each follower reports to the leader up to which offset it has compacted. A follower that
+has not reported counts as offset 0. The leader sends the lowest offset, including its own, to the
+followers. To shorten the wait, a replica asks the others to compact past its expired deletions,
+even if their logs are below min.cleanable.dirty.ratio.
+
+**The time limit.** Replicas stop waiting and remove a deletion once it has been expired for
+`wait_ms_max` (the setting ottla.compaction.replica.wait.max.ms). They wait longer only if the
+removal would force a follower that is copying the log to start over.
 
 **Outdated logs.** Consistency does not depend on the waiting, because a follower that may have
 missed a deletion copies the whole log again:
 
 - When a follower *subscribes* (starts to replicate), the leader reports below which offset it has
   removed deletions.
-- If the follower's log ends below that offset, the log is *outdated*. It is not outdated if the
-  follower started from an empty log and the leader has removed no deletion since then.
-- An outdated replica cannot join the ISR, since its log ends below the high watermark.
+- If the follower's log ends below that offset, the log is *outdated*. The exception is a follower
+  that began its copy with an empty log, if the leader has removed no deletion since then.
+- An outdated replica cannot join the ISR. Only committed records are compacted, so an outdated log
+  ends below the high watermark.
 - If a batch is damaged on the leader's disk, an outdated log may have the only intact copy. The
   follower therefore replaces its log only after the leader has checked its own log for damage.
 
@@ -89,8 +92,9 @@ def continue_from(log: Log, source: Removed) -> bool:
     `source` describes which tombstones and markers the leader has removed. If the follower may have
     missed one of them, the result is False, and the caller must copy the whole log again.
 
-    An empty log stores `source`. If its copy is interrupted, a later call can then detect whether
-    the leader has removed more in the meantime.
+    If `log` is empty, the result is True, and `source` is saved with the log. The follower may be
+    interrupted while it copies the leader's log. The next call then uses the saved value to detect
+    whether the leader has removed more in the meantime.
     """
     deletions = log.deletions
     if log.log_end_offset >= source.end_offset:
@@ -265,9 +269,12 @@ class ReplicaCompaction:
 
         Replicas wait at most `wait_ms_max` for each other to compact. But a follower that is
         copying the log must start over if the leader removes a tombstone that it has not received.
-        The result is therefore the position of the slowest such follower, or NEVER (no limit) if
-        there is none. It is 0 if that follower is still below an earlier removal, because any
-        further removal would then restart its copy.
+        The result is therefore the next offset to send to the slowest such follower, or NEVER (no
+        limit) if there is none.
+
+        The result is 0 (remove nothing) until that follower has passed the offsets of all
+        tombstones and markers that are already removed. Until then, `is_outdated` accepts the
+        follower's log only if the leader has removed nothing since the copy began.
         """
         machine, timestamp_ms = self._machine, self._context.clock.timestamp_ms()
         for subscription in self._feed.subscriptions:

@@ -151,7 +151,8 @@ class ReplicaFeed:
         return log.read(position, bytes_max, end_offset=end_offset, at_least_one=True)
 
     def sent(self) -> None:
-        """Evict the cached batches that were sent to all followers, ignoring those far behind."""
+        """Evict the cached batches that were sent to all followers. No batch is kept for a follower
+        that lags far behind (`catch_up`)."""
         if (first := self._first_position()) is None:
             self.tail.clear()
         else:

@@ -132,7 +132,8 @@ class FollowedPartition:
             partition.request_flush()
 
     def apply_leader_state(self, high_watermark: int, log_start_offset: int) -> None:
-        """Adopt the leader's high watermark and log start offset, capped at the written log end.
+        """Adopt the leader's high watermark and log start offset. Both are capped at the offset up
+        to which this follower has written its log files.
 
         If the follower's own retention has already moved its log start offset further, that offset
         stays.

@@ -257,8 +257,8 @@ class FollowerSession:
         """Empty the follower's log and replicate it again from offset `log_start`, because it may
         lack a tombstone or transaction marker that the leader has compacted away (compaction.py).
 
-        This is postponed while the leader's log may be damaged, because a repair may need the
-        follower's records. It also waits for the follower's queued writes.
+        Emptying is postponed while the follower has queued writes. It is also postponed while the
+        leader's log may be damaged, because repairing that log may need the follower's records.
         """
         self._leave(followed, tell=True)
         if leader_log.may_have_damage:

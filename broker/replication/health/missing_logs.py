@@ -62,11 +62,13 @@ class MissingLogs:
             )
 
     def may_open(self, topic: TopicMetadata, index: int) -> bool:
-        """Whether a replica may open or create its log. Call this whenever the partition's metadata
-        changes, since the call also starts and ends the replica's report as damaged.
+        """Whether a replica is allowed to open or create its log.
 
         If the folder is gone after an undelete, the replica must first leave the ISR and the ELR.
         It may then create a log once another broker leads, or an unclean election chooses it.
+
+        This method also marks such a replica as damaged, and clears the mark once the replica has
+        left the ISR and the ELR. Therefore call it whenever the partition's metadata changes.
         """
         key, info, name = (topic.topic_id, index), topic.partitions[index], f"{topic.name}-{index}"
         if key not in self.missing:

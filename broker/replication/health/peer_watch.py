@@ -2,18 +2,19 @@
 
 Leaders send keep-alive messages and followers respond. A follower is *silent* once it has sent
 nothing for `ReplicationSettings.silence_ms_max`. A leader is silent after half that time, so that
-its followers notice before it gives up the leadership.
+its followers notice a broken connection before the leader reacts to it.
 
 This broker reacts to silence as follows:
 
 - A silent follower leaves the ISRs of the partitions that this broker leads.
 - This broker may be the one that is cut off. It assumes so if at least min.insync.replicas
   followers are silent and the rest of the ISR is below that minimum. It then hands the leadership
-  to a silent follower (state/isr_change.py).
+  to a silent follower, because those followers may still reach each other (state/isr_change.py).
 - A silent leader is reported to the operator, and this broker keeps reconnecting.
-- A broker that is silent as a leader may still follow partitions that this broker leads. It may not
-  join the ISR of those for which it is the preferred leader. Otherwise it would be elected, be
-  unreachable for its followers and give up the leadership, again and again.
+- Connections can fail in one direction only: broker B is silent as a leader, but still replicates
+  from this broker. This broker then does not add B to the ISR of a partition whose preferred leader
+  is B. Otherwise B would be elected, be unreachable for its followers and give up the leadership,
+  again and again.
 
 Silence is measured per broker, not per partition, and excludes time in which this process is paused
 or overloaded. The time-out restarts when the peer registers again, and a follower's time-out also
@@ -49,8 +50,8 @@ class PeerWatch:
     """Tracks for how long each other broker has not responded.
 
     `is_opening` returns whether this broker is still opening logs. Until they are open, this broker
-    keeps a stream to every live broker, even with nothing to replicate yet. Otherwise its leaders
-    would consider it unresponsive, and remove it from their ISRs.
+    keeps a stream to every live broker, even with nothing to replicate yet. Otherwise those
+    brokers would consider it unresponsive, and remove it from the ISRs of the partitions they lead.
     """
 
     def __init__(

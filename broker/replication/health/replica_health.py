@@ -68,8 +68,11 @@ class ReplicaHealth:
         return states
 
     def log_failed(self, partition: Replica) -> None:
-        """Handle a storage error of `partition`. If only its log is unusable, mark the replica as
-        damaged or offline for the controller. Also check for failed or full log directories."""
+        """Handle a storage error of `partition`, and check for failed or full log directories.
+
+        If the log is unusable although its log directory works, stop replicating the partition. The
+        replica is reported to the controller as damaged if its log is damaged, else as offline.
+        """
         log = partition.log
         if log is None:
             return
@@ -95,8 +98,8 @@ class ReplicaHealth:
         self._changed.set()
 
     def look(self, partitions: Iterable[Replica] | None = None) -> None:
-        """React to log directories that have failed or filled up, and take those of `partitions`
-        (default: all) offline whose log is damaged."""
+        """React to log directories that have failed or filled up. Then check each replica in
+        `partitions` (default: all), and take it offline if its log is damaged."""
         self._look_at_directories()
         for partition in [*self._partitions.values()] if partitions is None else partitions:
             log = partition.log

@@ -1,1 +1,2 @@
-"""What only a leader does: it serves its followers' streams, and deletes or mirrors records."""
+"""What only a leader does: it sends batches to its followers, handles DeleteRecords, and appends
+the batches that are mirrored from another cluster."""

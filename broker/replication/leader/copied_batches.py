@@ -70,7 +70,11 @@ def begin_at(partition: Replica, offset: int) -> None:
 
 
 def abort_open_transactions(partition: Replica) -> int:
-    """Append an ABORT marker for each open transaction, and return how many there were."""
+    """Append an ABORT marker for each open transaction, and return how many there were.
+
+    A failover from the source cluster needs this, for example, because the source's markers for
+    these transactions will never arrive.
+    """
     partition.check_leader(-1)
     log, markers = partition.usable_log, bytearray()
     timestamp_ms, opened = client_timestamp_ms(partition.host.clock), log.producers.open_producers()
