@@ -94,8 +94,8 @@ class PartitionHost(Protocol):
         """Take a follower offline because its log cannot be continued from the leader's.
 
         For example, the follower may have committed records that the leader lacks. To preserve
-        them, the follower's folder is renamed. The leader's log is then copied from the start
-        (SAFETY rule 22).
+        them, the broker later renames the folder that contains the follower's log. The follower
+        then starts again with an empty log, and copies the leader's (SAFETY rule 22).
         """
         ...
 
@@ -327,9 +327,10 @@ class Replica:
         return self._commits.wait(next_offset, leader_epoch)
 
     def notify(self, waiter: Waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
-        """Like `wait_committed`, with a callback. With acks=1, wait only for the local write.
+        """Like `wait_committed`, but call `waiter.finish` or `waiter.fail` with the outcome.
 
-        Return an id for `forget`, or None if `waiter` was already called.
+        With acks=1, wait only for the local write. Return an id for `forget`. If the outcome is
+        known at once, call `waiter` before returning, and return None.
         """
         if self._dropped_in_epoch is not None and self._is_dropped(next_offset, leader_epoch):
             waiter.fail(ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk is full"))
@@ -358,7 +359,8 @@ class Replica:
         return self._commits.wait_deleted(before_offset, self.leader_epoch)
 
     def add_waiter(self, waiter: FetchWaiter) -> None:
-        """Wake `waiter` whenever a fetch result may change, until it is removed."""
+        """Register a reader that waits for new data. Until `remove_waiter` is called, the reader is
+        woken whenever a fetch might return a different result."""
         self._fetch_waiters[waiter] = None
         self.feed.recent.has_readers = True
 
@@ -384,7 +386,10 @@ class Replica:
         self._note_isr(before)
 
     def suspend(self) -> None:
-        """Reject requests until `resume`, even as the elected leader."""
+        """Do not act as leader until `resume`, even if elected.
+
+        This gives the replica time to restore missing records from the archive in object storage.
+        """
         self.run(self.machine.on_suspended())
         self.wake_fetchers()
 

@@ -78,11 +78,12 @@ class ReplicationSettings:
 
         Unresponsive followers can also mean that the leader itself is isolated. The leader assumes
         so if min.insync.replicas cannot be met without those followers, but can be met by them
-        alone. It then hands the leadership to one of them.
+        alone. For example, with three replicas and min.insync.replicas=2, both followers must be
+        unresponsive. The leader then hands the leadership to one of them.
 
         The value is broker.session.timeout.ms or half of replica.lag.time.max.ms, whichever is
-        lower, but at least three times `keepalive_ms`. It should be well below the lag limit.
-        Otherwise an isolated leader would first remove its followers from the ISR for lagging, and
-        have none to hand over to.
+        lower, but at least three times `keepalive_ms`. The aim is to detect silence well before
+        replica.lag.time.max.ms has passed. Otherwise an isolated leader would first remove its
+        followers from the ISR for lagging, and have none to hand over to.
         """
         return max(min(self.lease_ms, self.replica_lag_ms_max // 2), 3 * self.keepalive_ms)

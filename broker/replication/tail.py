@@ -36,8 +36,9 @@ class TailBudget:
     def admit(self, batches: _Batches, base_offset: int, size: int, now_ms: int) -> bool:
         """Reserve memory for a batch in a RecentBatches cache, and return whether it fits.
 
-        This may evict the oldest batches of any partition. If the batch fits, the caller stores it
-        at `batches[base_offset]`. A later call evicts it by deleting that entry.
+        `batches` is that cache's dictionary. If the batch fits, the caller stores it at
+        `batches[base_offset]`. The budget keeps a reference to the dictionary, so that a later
+        `admit`, for any partition, can free memory by deleting the oldest batches.
         """
         recent, size, expired_max = self._recent, size + _OVERHEAD_BYTES, 8
         while recent and (

@@ -100,8 +100,9 @@ def throttled_in(
 
     - The replicas that are being added are throttled.
     - The leader is throttled only if the ISR meets min.insync.replicas and contains every existing
-      replica that the reassignment keeps. The reason is that a leader's throttle slows all
-      followers outside the ISR, so it would also delay an existing follower's return.
+      replica that the reassignment keeps. A leader's throttle slows all followers outside the ISR,
+      not only the new ones. It would therefore also delay an existing follower that is catching up
+      to rejoin the ISR.
     """
     if not partition.move_reason:
         return throttled_replicas(configs, partition.index)

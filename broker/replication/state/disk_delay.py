@@ -1,11 +1,13 @@
 """Decides when a disk is too slow for its replica to stay in the ISR. No I/O.
 
-A replica leaves only if the members with far faster disks can form an ISR without it.
+A replica leaves only if enough members with far faster disks remain: at least two, and at least
+min.insync.replicas.
 
 A disk's *delay* is how long its writes take. Each broker measures the delay in its writer threads,
 so that network and CPU delays do not count. Followers report their delay to the leader.
 
-Delays are rounded down to 0, 50, 100, 200, 400 ms and so on, so that they rarely change.
+Delays are rounded down to 0, 50, 100, 200, 400 ms and so on. A follower reports every change of its
+delay, so the rounding saves messages.
 """
 
 from __future__ import annotations
@@ -60,6 +62,9 @@ def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: 
     `others` are the delays of the other ISR members. The disk is too slow if `delay_ms` is at least
     SLOW_MS, and enough of the others are at least FACTOR times faster. Enough means HEALTHY_MIN or
     `required_in_sync` (the minimum ISR size), whichever is larger.
+
+    Because delays are rounded down, each of `others` counts as twice its value, and as at least
+    STEP_MS_MIN. For example, a delay of 50 ms is fast enough only if `delay_ms` is 400 or more.
     """
     if delay_ms < SLOW_MS:
         return False
@@ -86,8 +91,12 @@ class DelayHistory:
 
     @property
     def is_slow(self) -> bool:
-        """Whether the disk was slow for 4 s, and has not stayed fast for its recovery time since.
-        That time starts at 10 s and doubles with each relapse, up to RECOVERY_MS_MAX."""
+        """Whether the disk has had a lasting slowdown and has not yet recovered.
+
+        This becomes True once the delay has been at least SLOW_MS for 4 s. It becomes False once
+        the delay has stayed below SLOW_MS for 10 s. Each further slowdown doubles that recovery
+        time, up to RECOVERY_MS_MAX.
+        """
         return bool(self._held_ms)
 
     @property

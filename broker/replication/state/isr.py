@@ -1,5 +1,7 @@
 """The states of a leader's ISR, and the effects that the partition's state machine returns.
 
+An *effect* is an action for replica.py to perform, such as sending an ISR change to the controller.
+
 Each state has two sets of replicas. `members` is the committed ISR, which counts for
 min.insync.replicas. `maximal` also includes a proposed member, since the controller may already
 have added it and could elect it. The high watermark waits for all of `maximal`. The states follow

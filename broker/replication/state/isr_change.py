@@ -17,9 +17,9 @@ silent.
 To resign, the leader proposes an ISR that consists of one silent member, its successor. The other
 members are left out for two reasons:
 
-- The former members must stay electable, in case the successor is dead. An ISR of one is below
-  min.insync.replicas, so nothing is committed, and they keep having every committed record (SAFETY
-  rule 6).
+- An ISR of one is below min.insync.replicas, so no new record can be committed (SAFETY rule 6). The
+  members that left, including the old leader, therefore still have every committed record. One of
+  them can be elected if the successor turns out to be dead.
 - A leader that is alone in its ISR cannot resign. Leadership therefore does not keep moving when
   all brokers are cut off from each other.
 """
@@ -96,8 +96,12 @@ def decide_isr_change(
 def is_too_slow(
     facts: IsrFacts, followers: Mapping[int, FollowerProgress], replica: int, delay_ms: int
 ) -> bool:
-    """Whether `replica`, whose writes take `delay_ms`, is too slow for the ISR. Its disk is
-    compared with those of the other connected ISR members (`is_far_slower`)."""
+    """Whether `replica`, whose writes take `delay_ms`, is too slow for the ISR.
+
+    `is_far_slower` compares its disk with those of the other ISR members, including the leader. A
+    follower is left out of the comparison while its log end offset is unknown, for example because
+    it has disconnected.
+    """
     others = (
         facts.own_disk if member == facts.node_id else followers[member].disk
         for member in facts.members
@@ -112,8 +116,12 @@ def _successor(
 ) -> tuple[int, ...]:
     """Choose who takes over from a leader that seems cut off from its followers.
 
-    Return an ISR of one silent (unresponsive) member. Return () if the leader should stay: the
-    silent followers on live brokers are too few for min.insync.replicas, or none is in the ISR.
+    Return an ISR of one silent (unresponsive) member. The candidates are the silent followers whose
+    brokers are neither fenced nor shutting down. The controller still considers them alive, which
+    suggests that the fault is on the leader's side.
+
+    Return () if the leader should stay: there are fewer candidates than min.insync.replicas, or
+    none of them is in the ISR.
     """
     silent = [
         replica
@@ -140,9 +148,10 @@ def _may_join(
     It must have reached the high watermark and the start of the leader epoch. It must also have
     caught up within replica.lag.time.max.ms, or the next ISR check would remove it again.
 
-    The preferred leader may not join if this broker gets no response when it connects to that
-    broker as a follower. Once in the ISR, the preferred leader would be elected, be unreachable for
-    its followers and resign, over and over.
+    The preferred leader is kept out while connections to it get no response (`facts.unreachable`).
+    It can be caught up all the same, because a follower opens its own connection to the leader.
+    Once in the ISR, it would be elected, be unreachable for its followers and resign, over and
+    over.
     """
     end = follower.log_end_offset
     return (

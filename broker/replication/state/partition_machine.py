@@ -235,7 +235,7 @@ class PartitionMachine:
 
     def on_suspended(self) -> Sequence[Effect]:
         """Stop leading until `on_resumed`, even if elected. Meanwhile the replica can restore
-        records that the archive has and its own log lacks."""
+        missing records from the archive in object storage, for example after a power loss."""
         self.is_suspended = True
         if self.role is not Role.LEADER:
             return ()
@@ -327,8 +327,9 @@ class PartitionMachine:
     def on_unwritten_dropped(self) -> Sequence[Effect]:
         """Handle a failed write: fail the requests that wait for batches above `log_end_offset`.
 
-        The log has dropped those batches. A follower may have some of them from an earlier leader,
-        so all followers must subscribe again to compare their logs with this one.
+        The log has dropped those batches. Some may have been queued while this broker still
+        followed the previous leader, so other replicas may have them. All followers must therefore
+        subscribe again, to compare their logs with this one.
         """
         end = self.log_end_offset
         self.epoch_start_offset = min(self.epoch_start_offset, end)
@@ -342,7 +343,8 @@ class PartitionMachine:
 
         The leader has sent a follower a placeholder batch, which covers the offsets [base_offset,
         end_offset) but lacks their records. That follower's acknowledgements therefore do not prove
-        that the records are replicated.
+        that the records are replicated. Requests for later offsets fail too: only the end offset of
+        a request is known here, so its records might begin inside the range.
         """
         if end_offset <= self.high_watermark:
             return ()
@@ -444,10 +446,11 @@ class PartitionMachine:
         return effects
 
     def on_arrived(self, replica: int) -> None:
-        """Record that a follower has nearly caught up, and is leaving the catch-up stream (the
-        separate connection for replicas that are far behind or throttled).
+        """Record that a follower has nearly caught up, and is leaving the catch-up stream.
 
-        A throttled follower may then lag more before it is sent back to that stream.
+        That stream is a separate connection for lagging followers outside the ISR. A throttled
+        follower is normally moved there if it lags by more than 64 KiB. After this call its limit
+        is 4 MiB, so that a small burst of writes does not move it straight back.
         """
         follower = self.followers.get(replica)
         if follower is not None:
@@ -474,18 +477,18 @@ class PartitionMachine:
     def on_silent(self, replicas: frozenset[int]) -> None:
         """Mark `replicas` as unresponsive, so that `on_tick` proposes an ISR without them.
 
-        Subscribed followers are skipped. The caller closes an unresponsive follower's in-sync
-        stream first, so a subscription counts as a sign that the follower is reachable.
+        Subscribed followers are skipped. The caller has closed each unresponsive follower's main
+        connection, so a subscription is on a new or a catch-up connection, and is a sign of life.
         """
         for replica, follower in self.followers.items():
             if replica in replicas and follower.broker_epoch is None:  # else it is subscribed
                 follower.silent = True
 
     def on_unreachable(self, replicas: frozenset[int]) -> None:
-        """Record which brokers do not respond when this broker tries to replicate from them.
+        """Record which brokers do not respond when this broker connects to follow their partitions.
 
-        If the partition's preferred leader is among them, it may not join the ISR. It would be
-        elected, and this broker could not follow it.
+        If this partition's preferred leader is among them, it is kept out of the ISR. Otherwise it
+        would be elected, and this broker could not follow it.
         """
         self._unreachable = replicas
 
@@ -630,8 +633,10 @@ class PartitionMachine:
     def _end_of_joining(self, now_ms: int) -> int:
         """The lowest log end offset of the leader and the followers about to join the ISR.
 
-        The high watermark waits for these followers too. A follower must reach the high watermark
-        to join. Under load, it might never do so if the high watermark kept moving ahead.
+        These are the followers outside the ISR that have caught up within replica.lag.time.max.ms,
+        unless their broker is ineligible or their disk too slow. The high watermark waits for them
+        too, because a follower must reach it to join. Under load, the follower might never do so if
+        the high watermark kept moving ahead.
         """
         lowest = self.counted_end
         for replica, follower in self.followers.items():

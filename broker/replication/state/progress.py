@@ -51,8 +51,8 @@ class FollowerProgress:
     """The log start offset that the follower has saved to disk. None until reported."""
     arrived: bool = False
     """Whether the follower has caught up and left the catch-up stream, the separate connection for
-    replicas that are far behind or throttled. If so, a throttled follower may lag more before it is
-    sent back to that stream (THROTTLED_NEAR_BYTES in leader/subscription.py)."""
+    lagging followers outside the ISR. If so, the lag at which a throttled follower is moved back
+    there is NEAR_BYTES instead of the smaller THROTTLED_NEAR_BYTES (leader/subscription.py)."""
     asked: tuple[int, int] = (-1, -1)
     """(broker epoch, request number) of the follower's newest SUBSCRIBE."""
     disk: DiskDelay = NO_DELAY

@@ -44,7 +44,7 @@ class Sender:
             self.flush()
 
     def flush(self) -> None:
-        """Send pending messages now. An error is raised in `run`, not here."""
+        """Send pending messages now. If sending fails, `run` raises the error, not this method."""
         unsent = self._unsent
         if unsent is None or unsent.done():
             return
@@ -68,7 +68,9 @@ class Sender:
 
 
 async def next_tick(period_ms: int) -> None:
-    """Sleep until the clock reaches the next multiple of `period_ms`, so that all streams wake up
-    together."""
+    """Sleep until the clock reaches the next multiple of `period_ms`.
+
+    Streams with the same period then share one wake-up of the event loop.
+    """
     now_ms = asyncio.get_running_loop().time() * 1000
     await asyncio.sleep((period_ms - (now_ms + _EARLY_MS) % period_ms + _EARLY_MS) / 1000)

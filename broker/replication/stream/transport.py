@@ -41,7 +41,8 @@ class ReplicaStream(Protocol):
         ...
 
     def try_write(self, parts: Sequence[Buffer]) -> bool:
-        """Send one message without waiting. If False, nothing was sent: use `write`."""
+        """Try to send one message without waiting. Return False if nothing was sent, in which case
+        the caller must use `write`."""
         return False
 
 
