@@ -42,8 +42,10 @@ class LogMoves:
     """Moves replicas between this broker's log directories (AlterReplicaLogDirs, KIP-113).
 
     Replicas move one at a time and keep serving while their log is copied. When the copy is nearly
-    complete, it is synced. The broker then adds the newest batches and replaces the log with the
-    copy. It does both without yielding to the event loop, so no append comes in between.
+    complete, it is synced to disk. The broker then adds the newest batches and replaces the log
+    with the copy. It does both without yielding to the event loop, so no append comes in between.
+
+    A move is restarted or delayed in these cases:
 
     - Copying starts over if the log is truncated, the disk fills up, compaction removes a tombstone
       or transaction marker, or retention deletes records that are not copied yet.
@@ -237,7 +239,8 @@ class LogMoves:
             check()
 
     def _maybe_swap(self, partition: Replica, log: Log, copy: Log) -> str | None:
-        """Replace the log with its copy. Return the old folder's new path, or None to retry later.
+        """Replace the log with its copy, and rename the old log's folder for deletion. Return the
+        renamed folder's path, or None if the copy is not ready and the caller must retry.
 
         This blocks the event loop for a few writes and a rename. The copy must therefore be nearly
         complete, and the caller must have checked that neither disk is stalled.

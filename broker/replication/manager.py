@@ -241,7 +241,10 @@ class ReplicaManager:
         raise self._absent(known, index)
 
     def compaction_limits(self, log: Log) -> Limits:
-        """Which tombstones `log` may drop, and how far the other replicas want it compacted.
+        """Return which tombstones `log` may drop, and up to which offset it should be compacted.
+
+        A replica normally drops a tombstone only after all replicas have compacted past it. A
+        replica that waits for this therefore asks the others to compact that far.
 
         As a side effect, this sends compaction progress to the other replicas (compaction.py).
         """
@@ -302,8 +305,10 @@ class ReplicaManager:
         """Replicate a damaged log again from the start, if another in-sync replica can lead.
 
         broker/repair calls this when it cannot repair the log in place. The damaged log's folder is
-        renamed, not deleted. If this broker is the leader and its successor fails before taking
-        over, this broker keeps using the damaged log.
+        renamed, not deleted.
+
+        If this broker is the leader, the controller must first elect another one. If the other
+        in-sync replicas fail before that, this broker keeps using the damaged log.
         """
         state, key = self._metadata.state, (partition.topic_id, partition.index)
         info = state.partition(*key)

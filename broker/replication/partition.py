@@ -77,8 +77,8 @@ class Partition(Replica):
         """The offset at which the current leader epoch begins.
 
         A new leader's high watermark can be lower than the one that its predecessor showed to
-        clients. Once it has reached this offset, it is safe to report as the latest offset
-        (KIP-207).
+        clients. The leader must therefore not report its high watermark as the latest offset until
+        the high watermark has reached the start of the epoch (KIP-207).
         """
         return self.machine.epoch_start_offset
 
@@ -318,9 +318,10 @@ class Partition(Replica):
         return None if batches is None else (offsets, batches)
 
     def fail_reading(self, found: LogSlice, error: OSError) -> NoReturn:
-        """Report an I/O error to the log, and raise it as one of the errors of `read`.
+        """Handle a failure to load the batches `found`, and raise one of the errors of `read`.
 
-        `read` only locates the batches. Call this if loading the bytes of its result `found` fails.
+        `read` only locates batches, and its caller loads their bytes later. If that fails, the
+        caller passes the error here, so that the Log can react to the damaged batch or failed disk.
         """
         log = self.usable_log
         if found.origin is not log.damage:  # the replica has moved to another disk
@@ -354,7 +355,9 @@ class Partition(Replica):
         return None if found is None else (found[0], max(found[1], log.log_start_offset))
 
     def readable_replicas(self) -> list[tuple[int, int, int]]:
-        """Return (broker id, log start offset, log end offset) of each connected ISR member.
+        """Return (broker id, log start offset, log end offset) of the leader and its in-sync
+        followers. A follower is omitted while the leader does not know its log end offset, for
+        example after it has disconnected.
 
         The leader chooses a consumer's preferred read replica from this list (KIP-392).
         """

@@ -41,10 +41,13 @@ one larger batch."""
 class LeaderSession:
     """The leader's protocol logic for one replication stream, without network I/O.
 
-    The session responds to a follower's SUBSCRIBE requests, and packs the batches of many
-    partitions into each message. It moves partitions between the follower's in-sync and catch-up
-    streams (tests/SAFETY.md, rule 11). When the session ends, the leader forgets the follower's
-    offsets (rule 10).
+    The follower sends a SUBSCRIBE request for each partition that it wants to replicate. An
+    accepted request starts a *subscription*. The session packs the batches of many subscriptions
+    into each message. If a partition belongs on the follower's other stream, the session asks the
+    follower to subscribe there instead (tests/SAFETY.md, rule 11).
+
+    When the session ends, the leader forgets the offsets that the follower reported, because the
+    follower could truncate or lose records before it reconnects (rule 10).
 
     A session serves at most `subscriptions_max` partitions. A partition's unacknowledged data is
     limited to `partition_credit_bytes` plus one batch. send_queue.py limits the stream as a whole.
@@ -353,8 +356,8 @@ class LeaderSession:
         """After a send to a throttled follower, move the partition to the in-sync stream if the
         follower has nearly caught up. Otherwise queue the partition for its next send.
 
-        Checking at the next send instead would make a caught-up follower wait for the throttle once
-        more.
+        The follower can join the ISR only on the in-sync stream. Its lag is checked right after
+        this send, because the next send may first have to wait for the throttle.
         """
         try:
             arrived = subscription.has_arrived()

@@ -49,8 +49,8 @@ def needs_floor(partition: Replica) -> bool:
     """Whether the new log start offset must be stored in the cluster metadata before records are
     deleted. The stored offset is called the *floor*.
 
-    This is true for tiered topics, which also have records in the archive. The floor hides the
-    archived records below it.
+    This is true for tiered topics, which also have records in object storage. Deleting only the
+    local records would leave those copies readable, so the floor hides all records below it.
     """
     log = partition.usable_log
     return log.config.is_tiered or partition.host.remote_tier.is_tiered(log)

@@ -76,8 +76,8 @@ class Gathering:
         return self._bytes >= GATHER_BYTES
 
     def add(self, subscription: Subscription, *, is_all: bool) -> None:
-        """Record that the message being built has data of `subscription`, so that new data can wait
-        for its acknowledgement.
+        """Record that the message being built has data of `subscription`. `waits` can then hold the
+        next message back until the follower has acknowledged that data.
 
         `is_all` means that the data reaches the leader's log end. If it does not, the following
         message is not held back, since more data is ready.
@@ -107,15 +107,23 @@ class Gathering:
 class SendQueue:
     """Decides which subscription of a leader's stream sends next, and how much.
 
-    The follower sets a limit on unacknowledged bytes, its *credit*. The leader exceeds the credit
-    by one frame at most. Throttled replicas may use only half of it, so that they cannot block the
-    others. Replicas on slow disks count against a separate limit of the same size.
+    The follower sets a limit on unacknowledged bytes, its *credit*. The leader checks the limit
+    before each frame, so the last frame can exceed it. Two kinds of replicas have their own limits
+    instead, so that they cannot use up the credit and block the others:
+
+    - Throttled replicas share a limit of at most half the credit. Their bytes also reduce the
+      credit that is left for the others.
+    - Replicas on a slow disk of the follower share a limit as large as the whole credit. Their
+      bytes are counted separately.
 
     Subscriptions with data are served in this order: internal topics, other topics, replicas on
     slow disks, partitions with large frames, throttled replicas (KIP-73, catch-up stream only).
 
-    `wake` is called when there is data to send. `throttle` counts the bytes sent to throttled
-    replicas, but delays sending only on a catch-up stream.
+    `wake` is called when there is data to send.
+
+    `throttle` enforces `leader.replication.throttled.rate`, but delays data only on a catch-up
+    stream. On an in-sync stream a throttled replica is about to join the ISR, so its bytes count
+    against the rate but are not delayed.
     """
 
     __slots__ = (
@@ -203,11 +211,12 @@ class SendQueue:
         """Queue a subscription for sending, or hold its data back to send more in one frame.
 
         Data is held only if no acks=all producer waits for it, and less than UNAWAITED_BYTES have
-        collected. It is released when the partition's previous frame is acknowledged, or at the
-        latest about ARRIVAL_MS_MAX after that frame was sent.
+        collected. The wait ends at the latest about ARRIVAL_MS_MAX after the partition's previous
+        frame was sent.
 
-        A late acknowledgement (LATE_MS) does not release the data. It indicates a busy broker, and
-        fewer messages leave that broker more time for producers.
+        The wait ends earlier if the follower acknowledges that frame promptly (see LATE_MS). A late
+        acknowledgement suggests that the leader or the follower is busy. The data then keeps
+        waiting, because fewer messages leave a busy broker more time for producers.
         """
         if (
             subscription.partition.feed.awaited_end_offset > subscription.position

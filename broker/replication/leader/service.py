@@ -1,7 +1,8 @@
 """Accepts replication streams on the leader, and runs a LeaderSession for each.
 
-Within 5 s of opening a stream, the follower must send a message that names this cluster and broker.
-Otherwise the stream is refused before any data is sent or state is kept.
+Within 5 s of opening a stream, the follower must send a handshake message with this cluster's id
+and this leader's broker id. Otherwise the stream is refused before any data is sent or state is
+kept.
 
 A follower opens at most one stream of each *kind*. The *catch-up stream* carries the partitions
 that are far behind or throttled, and the *in-sync stream* carries all others.

@@ -52,8 +52,10 @@ class Subscription:
     """The leader's state for sending one partition to one follower.
 
     Nothing is sent until `admit` has verified that the follower's log is a prefix of the leader's.
-    The subscription then reads batches, reports the follower's progress to PartitionMachine, and
-    chooses which stream to use (tests/SAFETY.md, rule 11). LeaderSession decides when it sends.
+    The subscription then reads the batches to send, and chooses the stream for them
+    (tests/SAFETY.md, rule 11). LeaderSession decides when they are sent. The subscription passes
+    the follower's acknowledgements to PartitionMachine, which maintains the ISR and the high
+    watermark.
 
     `position` is the next offset to send. Methods that use the log can raise KAFKA_STORAGE_ERROR.
     """
@@ -126,13 +128,16 @@ class Subscription:
     # ---- life cycle
 
     def admit(self, ask: Subscribe, request: int) -> Verdict:
-        """Decide whether the follower's log is a prefix of the leader's, or must be truncated.
-        `request` is the sequence number of the SUBSCRIBE request `ask`.
+        """Compare the follower's log with the leader's, to answer the SUBSCRIBE request `ask`.
+        `request` is the sequence number of `ask`.
+
+        Return Matched if the follower's log is a prefix of the leader's, Diverging if the follower
+        must truncate its log, or ResetTo if it must start again with an empty log.
 
         Raises:
         - INVALID_UPDATE_VERSION if a newer request from the follower has already arrived.
-        - NOT_LEADER_OR_FOLLOWER if the leader does not yet know of this replica, or is still
-          verifying its own log after a crash (probation.py). The follower retries.
+        - NOT_LEADER_OR_FOLLOWER if the leader does not yet know the follower as a replica, or is
+          still verifying its own log after a crash (probation.py). The follower retries.
         - FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the leader epochs differ.
         """
         partition = self.partition
@@ -255,9 +260,11 @@ class Subscription:
     def find(self, bytes_max: int) -> tuple[list[Buffer], int] | LogSlice | None:
         """Return (batches, their end offset), starting at `position`, or None at the log end.
 
-        Batches on disk are returned as a LogSlice, which verifies them when it is read. Raises
-        OFFSET_OUT_OF_RANGE if retention or compaction has removed records that the follower needs.
-        Raises NotRepaired if the log is damaged at `position`.
+        Batches on disk are returned as a LogSlice, which checks them for damage when it is read.
+
+        Raises OFFSET_OUT_OF_RANGE if retention has deleted the records at `position`. The same
+        applies if compaction may have removed a tombstone or transaction marker that the follower
+        still needs. Raises NotRepaired if the log is damaged at `position`.
         """
         partition = self.partition
         try:
@@ -323,9 +330,14 @@ class Subscription:
     def belongs_elsewhere(self, found: tuple[list[Buffer], int] | LogSlice | None) -> bool:
         """Whether the follower should switch streams, given the result of `find` (SAFETY rule 11).
 
-        An ISR member stays on the in-sync stream, because acks=all waits for it. Any other follower
-        moves to the catch-up stream when it is far behind, and returns when it has nearly caught
-        up. The thresholds are FAR_BYTES, NEAR_BYTES and THROTTLED_NEAR_BYTES.
+        An ISR member stays on the in-sync stream, because acks=all waits for it. For any other
+        follower, the lag in bytes decides:
+
+        - An unthrottled follower moves to the catch-up stream above FAR_BYTES, and returns at
+          NEAR_BYTES or less.
+        - A throttled follower moves there above THROTTLED_NEAR_BYTES, and returns at that lag or
+          less. Once it has returned, it moves again only above the larger NEAR_BYTES, so that it
+          has time to join the ISR.
         """
         if found is None:
             return self.catch_up
@@ -347,7 +359,8 @@ class Subscription:
         return partition.usable_log.holds_more_than(found, FAR_BYTES)
 
     def has_arrived(self) -> bool:
-        """Whether a throttled follower has caught up enough to leave the catch-up stream."""
+        """Whether a throttled follower has nearly caught up. It must then move to the in-sync
+        stream, because it cannot join the ISR while on the catch-up stream."""
         return not self._lags_by_more(THROTTLED_NEAR_BYTES)
 
     def note_arrived(self) -> None:

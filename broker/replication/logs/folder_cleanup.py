@@ -3,13 +3,13 @@
 What happens to such a folder depends on the cluster metadata:
 
 - If the topic is permanently deleted, the folder is removed.
-- If the topic can still be undeleted, the folder is *kept*. When a disk is nearly full, kept
-  folders are removed, starting with the topic that was deleted first.
+- If the topic can still be undeleted, the folder is *kept*: it gets the suffix `-kept`. When a disk
+  is nearly full, kept folders are removed, starting with the topic that was deleted first.
 - If the partition has moved to other brokers, the folder gets the suffix `-stray`. The broker never
   opens or removes a folder with that suffix.
-- If the metadata does not know the topic, the folder is reported to the operator. It gets the
-  suffix `-stray` only when another topic needs its name, or at once if it was being kept for
-  undeletion.
+- If the metadata does not know the topic, the folder stays and is reported to the operator. It
+  becomes `-stray` if a new topic of the same name needs the folder's path. A `-kept` folder of an
+  unknown topic becomes `-stray` at once.
 
 Below metadata.version 27 deleted topics are not recorded, so every folder of an unknown topic gets
 the suffix `-stray` at once.

@@ -36,10 +36,12 @@ class LeavingLogs:
         return self._kept.get(key)
 
     def keep(self, log: Log, *, is_copied: bool) -> bool:
-        """Keep the log open if a repair could use it, and return whether it is kept.
+        """Keep the log open as a source for repairs, and return whether it is kept. It is not kept
+        if it is empty or unusable, or if `on_kept` is not set.
 
         `is_copied` means that a new replica has copied the leader's whole log. Copying reveals any
-        damage, so the leader can skip its own check.
+        damage, so the leader need not scan its log again. The leader may still need this log to
+        repair the damage that was found.
         """
         if self.on_kept is None or not log.usable or log.log_start_offset == log.log_end_offset:
             return False

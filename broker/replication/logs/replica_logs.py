@@ -57,7 +57,8 @@ class ReplicaHost(Protocol):
         ...
 
     def drop_log(self, key: PartitionKey) -> None:
-        """Close a log that is not assigned to this broker. Its files may be deleted too."""
+        """Close a log that is not assigned to this broker. Also delete its files if the partition
+        has moved to other brokers, or the topic is permanently deleted."""
         ...
 
     def let_go(self, key: PartitionKey) -> None:
@@ -66,7 +67,8 @@ class ReplicaHost(Protocol):
 
 
 class ReplicaLogs:
-    """Opens this broker's logs in a worker thread, and replaces those that are damaged.
+    """Opens this broker's logs in a worker thread, and replaces those that are damaged. The thread
+    only does the disk I/O: this object's state changes on the event loop alone.
 
     A log that cannot be used is reported to the controller in one of three states:
 
@@ -77,14 +79,17 @@ class ReplicaLogs:
 
     To replace a damaged log, the replica starts an empty one and copies the leader's. It first
     waits until the controller knows of the damage and another broker leads. Otherwise the replica
-    could be elected while its log is empty. The old folder is renamed, never deleted. If no other
-    replica has all data, the partition has no leader until an operator accepts the loss with an
-    unclean election.
+    could be elected while its log is empty. The old folder is renamed, never deleted.
 
-    While a topic is restored from the archive, a replica is *unseeded* until
-    broker/archive/seeding.py has built its folder. Other logs open meanwhile.
+    If no other replica can lead, a damaged log that can still be opened is used again. If the log
+    cannot be opened, the partition has no leader until a replica with all data returns, or an
+    operator accepts the loss with an unclean election.
 
-    Only the event loop changes this object. `idle` is called when no log is left to open.
+    While a topic is being restored from the archive (object storage), a replica without a folder is
+    *unseeded*. Its log opens only after broker/archive/seeding.py has built the folder from the
+    archive. This does not delay other logs.
+
+    The callback `idle` is called whenever the queue of logs to open becomes empty.
     """
 
     def __init__(
@@ -159,7 +164,10 @@ class ReplicaLogs:
         """Mark the replica as damaged, so that the controller removes it from the ISR.
 
         The folder is later renamed to end in `ending`, such as `-diverged`, and the log is copied
-        from the leader again. If `ending` is None, the replica keeps its log and catches up.
+        from the leader again.
+
+        Pass None for a log that has only lost records at its end. The rest of that log is valid, so
+        the replica keeps it and fetches the missing records.
         """
         self.failed[key] = ReplicaState.DAMAGED
         self._diverged[key] = ending
@@ -283,7 +291,7 @@ class ReplicaLogs:
             )
 
     def problems(self) -> Iterator[Problem]:
-        """Report the damaged replicas that have no leader to copy from."""
+        """Yield a problem for the operator if damaged replicas have no leader to copy from."""
         topics = ((self._host.wanted(key), key[1]) for key in self._hopeless)
         if names := sorted(f"{topic.name}-{index}" for topic, index in topics if topic is not None):
             yield Problem(
@@ -387,8 +395,11 @@ def _open_some(
 ) -> list[Log | Exception]:
     """Call `openers` in order, and return the log or the error of each one called. This blocks.
 
-    Stop early after an error other than NoFolder, or when `cancelled` is set. Also stop after a log
-    that needed a long recovery, so that the logs opened so far can start to serve.
+    Stop early when `cancelled` is set, or after an error. NoFolder does not count as an error here:
+    it only means that the replica must first be restored from the archive.
+
+    Also stop after a log that needed a long recovery, so that the logs opened so far can start to
+    serve.
     """
     outcomes = []
     for opener in openers:
