@@ -182,7 +182,10 @@ class AssignedPartitions:
             self._changed[key] = None
 
     def _update_some(self) -> None:
-        """Update as many waiting partitions as one turn of the event loop allows."""
+        """Apply changed metadata to at most `updates_per_turn_max` partitions.
+
+        The others are left for the next call, so that a large change does not block the event loop.
+        """
         left = self._settings.updates_per_turn_max
         for waiting in (self._changed, self._with_old_brokers):
             for key in [*islice(waiting, max(left, 0))]:
