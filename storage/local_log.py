@@ -76,6 +76,7 @@ class LocalLog(ReadableLog):
         clock: Clock,
         vfs: Vfs,
         checkpoints: Checkpoints,
+        is_replicated: bool = False,
     ) -> None:
         self.topic = topic
         self.topic_id = topic_id
@@ -105,6 +106,7 @@ class LocalLog(ReadableLog):
             directory=directory,
             checkpoints=checkpoints,
             clock=clock,
+            is_replicated=is_replicated,
         )
         self.log_start_offset = loaded.log_start_offset
         self.log_end_offset = loaded.segments[-1].next_offset

@@ -210,12 +210,14 @@ class LogManager:
         *,
         may_exist: bool = False,
         may_create: bool = True,
+        is_replicated: bool = False,
     ) -> Log:
         """The log of a partition: open already, in its folder, or new. Blocks while it scans.
 
         `may_exist`: it may have been here before, so that none is made while a directory is
         offline that may hold it. LogDamaged: below its recovery point. DiskFull.
         NoFolder: it would be new, and `may_create` is false. KAFKA_STORAGE_ERROR: the disk fails.
+        `is_replicated`: other brokers have replicas; see `load_log`.
         """
         key = (topic_id, partition)
         if (log := self._logs.get(key)) is not None:
@@ -224,7 +226,13 @@ class LogManager:
             if (log := self._logs.get(key)) is not None:
                 return log
             log = self._open(
-                topic, partition, topic_id, config, may_exist=may_exist, may_create=may_create
+                topic,
+                partition,
+                topic_id,
+                config,
+                may_exist=may_exist,
+                may_create=may_create,
+                is_replicated=is_replicated,
             )
             self._logs.put(key, log)
             return log
@@ -238,6 +246,7 @@ class LogManager:
         *,
         may_exist: bool,
         may_create: bool,
+        is_replicated: bool,
     ) -> Log:
         directory: LogDirectory | None = None
 
@@ -278,9 +287,10 @@ class LogManager:
                 second = self._folders.others(
                     self.directories, directory, topic, partition, topic_id
                 )
-            log = self._load(directory, topic, partition, topic_id, config)
+            log = self._load(directory, topic, partition, topic_id, config, is_replicated)
             for directory in second:
-                log = self._longer(log, self._load(directory, topic, partition, topic_id, config))
+                other = self._load(directory, topic, partition, topic_id, config, is_replicated)
+                log = self._longer(log, other)
             return log
         except NewerFormat as error:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
@@ -298,7 +308,13 @@ class LogManager:
             ) from error
 
     def _load(
-        self, directory: LogDirectory, topic: str, partition: int, topic_id: Uuid, config: LogConfig
+        self,
+        directory: LogDirectory,
+        topic: str,
+        partition: int,
+        topic_id: Uuid,
+        config: LogConfig,
+        is_replicated: bool,
     ) -> Log:
         return Log(
             topic=topic,
@@ -310,6 +326,7 @@ class LogManager:
             clock=self._clock,
             vfs=self.vfs,
             checkpoints=self.checkpoints,
+            is_replicated=is_replicated,
         )
 
     def _longer(self, one: Log, other: Log) -> Log:

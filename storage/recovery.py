@@ -2,7 +2,7 @@
 
 README.md lists the steps with their reasons ("When a log is opened"). This code implements them:
 
-    1     `_remove_leftovers`
+    1     `_remove_leftovers`, `_replace_lost_start`
     2     `load`
     3     `_settled`
     4     `_opened_cleanly`
@@ -37,6 +37,7 @@ from storage.directory import LogDirectory, StopState
 from storage.epochs import LeaderEpochCache
 from storage.errors import DISK_FULL, LogDamaged
 from storage.gap_mark import GapMark
+from storage.indexes import RELATIVE_OFFSET_MAX
 from storage.log_tail import complete_batches, is_torn
 from storage.producers import ProducerState
 from storage.replaying import Replayer, Unreplayed
@@ -48,6 +49,7 @@ from storage.vfs import OpenMode, Vfs, VfsFile
 
 _log = logging.getLogger(__name__)
 
+_BATCH_OFFSETS_MAX = 1 << 20  # librdkafka's limit is a million records in a batch
 _OPEN_SEGMENTS_MAX = 4
 _REPORT_INTERVAL_MS = 2_000
 _NEVER = 2**63
@@ -88,13 +90,17 @@ def load_log(
     directory: LogDirectory,
     checkpoints: Checkpoints,
     clock: Clock,
+    is_replicated: bool,
 ) -> LoadedLog:
     """Open the log in `folder`. Blocks for as long as the scan takes.
+
+    If the log `is_replicated`, missing first segments become a damaged range, which another replica
+    can repair. Otherwise the log starts at its first remaining segment.
 
     Raises KAFKA_STORAGE_ERROR if the log ends below its recovery point. Raises
     NewerFormat if a newer release wrote a file, and OSError if the disk fails.
     """
-    loaded = _Loader(vfs, folder, key, config, directory, checkpoints, clock).load()
+    loaded = _Loader(vfs, folder, key, config, directory, checkpoints, clock).load(is_replicated)
     if vfs.exists(unclean := os.path.join(folder, names.UNCLEAN)):
         vfs.unlink(unclean)
     return loaded
@@ -163,7 +169,7 @@ class _Loader:
         self._gap_mark = GapMark(vfs, folder, self._found)
         self._gap_end = 0  # of the last gap that the scan has accepted
 
-    def load(self) -> LoadedLog:
+    def load(self, is_replicated: bool) -> LoadedLog:
         bases = self._remove_leftovers()
         checkpoint = self._checkpoints.log(self._key)
         log_start_offset = checkpoint.log_start_offset if checkpoint else 0
@@ -184,6 +190,13 @@ class _Loader:
                 damage_files,
                 self._gap_mark,
             )
+        lost_its_start = checkpoint is not None and log_start_offset < bases[0]
+        if (
+            is_replicated
+            and checkpoint
+            and log_start_offset < bases[0] <= checkpoint.recovery_point
+        ):
+            bases[:0] = self._replace_lost_start(log_start_offset, bases[0])
         first = bases[0]
         self._foreign = checkpoint is None and self._clean and not self._all_synced
         self._recovery_point = max(first, checkpoint.recovery_point if checkpoint else first)
@@ -227,7 +240,7 @@ class _Loader:
             damage_files,
             self._gap_mark,
             scanned_bytes=self._scanned_bytes,
-            lost_its_start=checkpoint is not None and checkpoint.log_start_offset < first,
+            lost_its_start=lost_its_start,
             lost_its_end=self._lost_its_end,
             unreplayed=self._replayer.unreplayed,
             replay_offset=min(*provisional, self._recovery_point) if provisional else None,
@@ -264,6 +277,20 @@ class _Loader:
         if deleted and deleted[0] < first:
             self._checkpoints.note_log(self._key, replace(checkpoint, log_start_offset=first))
             self._checkpoints.try_commit()
+
+    def _replace_lost_start(self, log_start_offset: int, first: int) -> range:
+        """Create empty files for the removed segments below `first`. Returns their base offsets.
+
+        An empty file below the recovery point counts as damaged, so the log keeps its start offset.
+        If a leader raised that offset instead, its followers would delete their intact copies.
+        """
+        # The log start may lie inside a batch, and a repair writes whole batches.
+        bases = range(max(0, log_start_offset - _BATCH_OFFSETS_MAX), first, RELATIVE_OFFSET_MAX)
+        for base_offset in bases:
+            name = names.segment_name(base_offset) + names.LOG_SUFFIX
+            self._vfs.open(os.path.join(self._folder, name), OpenMode.CREATE_NEW)
+        self._vfs.fsync_dir(self._folder)
+        return bases
 
     # Segments
 

@@ -204,6 +204,7 @@ class ReplicaLogs:
                     config,
                     may_exist=may_exist,
                     may_create=may_create,
+                    is_replicated=len(topic.partitions[index].replicas) > 1,
                 )
             except (OSError, ProtocolError) as error:
                 return error
@@ -231,10 +232,13 @@ class ReplicaLogs:
                 "somebody has removed the records of %s-%d below offset %d",
                 topic.name,
                 index,
-                outcome.log_start_offset,
+                next(
+                    (one.base_offset for one in outcome.segments if one.size),
+                    outcome.log_end_offset,
+                ),
             )
             if len(topic.partitions[index].replicas) > 1:
-                # As a leader, it would make the other replicas delete these records too.
+                # An intact replica should lead. If none can, the records are repaired later.
                 self.note_diverged(key, DAMAGED_ENDING)
                 return None
         if outcome.lost_its_end:

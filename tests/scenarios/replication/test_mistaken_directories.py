@@ -6,6 +6,7 @@ import pytest
 
 from ottla.client import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.client.model import OffsetSpec
 from ottla.testing import Cluster
 from ottla.tools.local.readiness import problems_at
 from tests.support.cluster.operating import (
@@ -188,3 +189,39 @@ def test_all_disks_that_turn_up_after_an_accepted_loss_are_served_again(cluster,
     documented(cluster, "ottla leader elect --unclean")
     cluster.wait_in_sync(topic)
     assert read(cluster, topic) == RECORDS
+
+
+@pytest.mark.parametrize(
+    ("settings", "start_offset", "starts"),
+    [
+        pytest.param({"min.insync.replicas": 1}, 0, 1, id="the only eligible replica"),
+        pytest.param({"min.insync.replicas": 2}, 0, 1, id="the other one is down"),
+        pytest.param({"min.insync.replicas": 1}, 0, 2, id="started twice"),
+        pytest.param({"min.insync.replicas": 1}, 7, 1, id="log start inside a batch"),
+    ],
+)
+def test_removed_old_segments_return_even_if_no_other_replica_can_lead_at_the_start(
+    cluster, settings, start_offset, starts
+):
+    settings = {"segment.bytes": 1000, **settings}
+    topic = cluster.fresh_topic(partitions=1, replication_factor=2, settings=settings)
+    for first in range(0, 100, 25):
+        write(cluster, topic, range(first, first + 25))
+    with Admin(cluster.bootstrap) as admin:
+        admin.delete_records({(topic, 0): start_offset})
+        leader, follower = admin.describe_topic(topic).partitions[0].replicas
+    cluster.stop(follower)
+    cluster.stop(leader)
+    oldest, _, *_ = sorted((log_directory(cluster, leader) / f"{topic}-0").glob("*.log"))
+    oldest.unlink()
+    cluster.start(leader)
+    for _ in range(starts - 1):
+        cluster.restart(leader)
+    cluster.start(follower)
+    cluster.wait_in_sync(topic)
+    with Admin(cluster.bootstrap) as admin:
+        admin.elect_leaders([(topic, 0)])
+        assert (
+            admin.list_offsets({(topic, 0): OffsetSpec.EARLIEST})[topic, 0].offset == start_offset
+        )
+    assert read(cluster, topic, start_offset) == RECORDS[start_offset:]

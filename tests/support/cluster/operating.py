@@ -69,17 +69,17 @@ def write(cluster, topic, values):
             producer.send(topic, b"%d" % value, partition=0)
 
 
-def read(cluster, topic):
+def read(cluster, topic, start_offset=0):
     """The (offset, value) of all records of partition 0."""
     with Admin(cluster.bootstrap) as admin:
         end = admin.list_offsets({(topic, 0): OffsetSpec.LATEST})[topic, 0].offset
     found = []
     with Consumer(cluster.bootstrap) as consumer:
-        consumer.assign({(topic, 0): 0})
+        consumer.assign({(topic, 0): start_offset})
 
         def read_more():
             found.extend((one.offset, int(one.value)) for one in consumer.poll(0.2))
-            return len(found) >= end
+            return start_offset + len(found) >= end
 
         wait_until(read_more)
     return found

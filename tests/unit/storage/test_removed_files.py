@@ -1,11 +1,14 @@
 """Somebody removes the folder of an open log."""
 
+import asyncio
+
 import pytest
 
 from ottla.core.errors import ProtocolError
 from storage.config import LogConfig
 from storage.housekeeping import COLD_INTERVAL_MS
-from tests.support.storage.disk import FOLDER, Disk, append, batch, fill, marker, read_all
+from storage.repair import repair
+from tests.support.storage.disk import FOLDER, TOPIC_ID, Disk, append, batch, fill, marker, read_all
 
 
 @pytest.mark.parametrize("noticed", ["after an append", "while idle", "at the stop"])
@@ -41,6 +44,40 @@ def test_a_log_notices_that_its_first_segments_were_removed(is_clean):
         disk.manager.close()
     disk.vfs.unlink(disk.path(0))
     assert disk.process_crash().lost_its_start
+
+
+def start_as_replica(disk):
+    disk.vfs.process_crash()
+    return disk.start().open_log("t", 0, TOPIC_ID, disk.config, is_replicated=True)
+
+
+@pytest.mark.parametrize("start_offset", [0, 3_000_000])
+@pytest.mark.parametrize("starts", [1, 2])
+def test_a_replica_keeps_its_log_start_until_removed_segments_are_repaired(start_offset, starts):
+    disk = Disk()
+    log = disk.open()
+    log.reset_to(start_offset)
+    fill(log, 50)
+    log = disk.restart()
+    before, second = read_all(log), log.segments[1].base_offset
+    removed = log.read(start_offset, 1 << 20, end_offset=second).read()
+    disk.vfs.unlink(disk.path(start_offset))
+    for _ in range(starts):
+        log = start_as_replica(disk)
+        disk.commit(log)
+    assert log.log_start_offset == start_offset
+    assert log.damage.at(start_offset).end_offset == second
+    assert asyncio.run(repair(log, start_offset, second, removed))
+    assert read_all(disk.restart()) == before
+
+
+def test_a_replica_keeps_the_rest_if_a_removed_first_segment_was_never_synced():
+    disk = Disk()
+    fill(disk.open(), 1)
+    fill(disk.restart(), 49)
+    disk.vfs.unlink(disk.path(0))
+    log = start_as_replica(disk)
+    assert (log.lost_its_start, log.log_end_offset) == (True, 50)
 
 
 @pytest.mark.parametrize("is_unlinked", [True, False])
