@@ -46,7 +46,7 @@ from storage.durability import Durability
 from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
 from storage.log_health import LogHealth
 from storage.readable_log import ReadableLog
-from storage.recovery import load_log
+from storage.recovery import load_log, mark_deleted_start
 from storage.replay_limit import Replay
 from storage.replaying import Replayer
 from storage.segment import Segment
@@ -305,8 +305,10 @@ class LocalLog(ReadableLog):
         """Drop everything from `offset` on; a batch or damaged range that holds it goes whole."""
         if offset >= self.log_end_offset:
             return
-        if offset <= self._segments.base_offsets[0]:
-            self.reset_to(offset)
+        oldest = self._segments.at(0)
+        # An empty file for removed segments begins far below the log start, so it is not kept.
+        if offset <= oldest.base_offset or (offset < oldest.next_offset and not oldest.size):
+            self.reset_to(offset if oldest.size else min(offset, self.log_start_offset))
             return
         self._finish_writes()
         self._cut(offset)
@@ -434,8 +436,8 @@ class LocalLog(ReadableLog):
         if count and (noted is None or noted.log_start_offset >= self._segments.base_offsets[0]):
             is_committed = self._checkpoints.try_commit()
             self._segments.unlink_removed(count)
-            if not is_committed:
-                self._checkpoints.try_commit()
+            if not (is_committed or self._checkpoints.try_commit()):
+                mark_deleted_start(self.vfs, self.folder, self._segments.base_offsets[0])
 
     # Syncing and checkpoints
 

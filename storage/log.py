@@ -430,6 +430,8 @@ class Log(LocalLog):
         ages = [
             SegmentAge(one.size, one.next_offset, self._newest_ms(one)) for one in self.segments
         ]
+        if len(ages) > 1 and not ages[0].size:  # the file for removed segments is newer than they
+            ages[0] = SegmentAge(0, ages[0].next_offset, ages[1].timestamp_ms)
         count = decide_deletable(
             ages,
             self.config,

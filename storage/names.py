@@ -50,6 +50,7 @@ CUT_SUFFIX = ".cut"
 GIVEN_UP_SUFFIX = ".given-up"
 REPLACED_SUFFIX = ".replaced"
 DELETED_SUFFIX = ".deleted"
+DELETED_START_SUFFIX = ".start" + DELETED_SUFFIX
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"
 TEMPORARY_SUFFIX = ".tmp"

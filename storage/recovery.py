@@ -120,6 +120,16 @@ def note_unclean_logs(vfs: Vfs, directory: LogDirectory) -> None:
                         vfs.open(os.path.join(directory.path, name, names.UNCLEAN), OpenMode.CREATE)
 
 
+def mark_deleted_start(vfs: Vfs, folder: str, offset: int) -> None:
+    """Record in an empty file that the broker itself deleted the segments below `offset`. Blocks.
+
+    Call this if the checkpoints cannot be written, or the next start would miss the segments.
+    """
+    name = names.segment_name(offset) + names.DELETED_START_SUFFIX
+    with contextlib.suppress(OSError):  # the records then count as damaged, which loses nothing
+        vfs.open(os.path.join(folder, name), OpenMode.CREATE)
+
+
 class _Loader:
     def __init__(
         self,
@@ -211,7 +221,8 @@ class _Loader:
         trusted = checkpoint.recovery_point if checkpoint else -1
         snapshots = ProducerSnapshots(self._checkpoints, self._key)
         provisional = names.offsets_of(damage_files, names.REPLAY_SUFFIX)
-        if not provisional:
+        # If the first segments were removed, only the snapshot knows their producers.
+        if not provisional or (provisional == [first] and not self._file_of(first).size()):
             self._replayer = Replayer(*snapshots.latest(first, trusted), self._timestamp_ms)
         self._load_segments(bases)
         # A missing segment has taken its aborted transactions along.
@@ -259,24 +270,35 @@ class _Loader:
         except DecodeError as error:
             raise self._damaged(str(error), self._recovery_point) from error
         bases = [base for name in found if (base := names.base_offset_of(name)) is not None]
-        self._note_deleted_start(min(bases, default=0))
+        unsaved_start = self._note_deleted_start(min(bases, default=0))
         kept = {names.segment_name(base) for base in bases}
         for name in found:
             stem, suffix = os.path.splitext(name)
             orphan = suffix in names.DERIVED_SUFFIXES and stem not in kept
             if orphan or suffix in _LEFTOVERS:
                 self._vfs.unlink(os.path.join(self._folder, name))
+        if unsaved_start is not None:
+            mark_deleted_start(self._vfs, self._folder, unsaved_start)
         return sorted(bases)
 
-    def _note_deleted_start(self, first: int) -> None:
-        """Raise the stored log start to `first`, if the broker itself deleted what lies below."""
+    def _note_deleted_start(self, first: int) -> int | None:
+        """Raise the stored log start towards `first`, as far as the broker itself deleted segments.
+
+        Returns the new log start if the checkpoints could not be written.
+        """
         checkpoint = self._checkpoints.log(self._key)
-        if checkpoint is None or checkpoint.log_start_offset >= first or self._clean:
-            return
+        if checkpoint is None or checkpoint.log_start_offset >= first:
+            return None
         deleted = names.offsets_of(self._found, names.LOG_SUFFIX + names.DELETED_SUFFIX)
-        if deleted and deleted[0] < first:
-            self._checkpoints.note_log(self._key, replace(checkpoint, log_start_offset=first))
-            self._checkpoints.try_commit()
+        if deleted and deleted[0] < first and not self._clean:
+            start = first
+        else:
+            marked = names.offsets_of(self._found, names.DELETED_START_SUFFIX)
+            start = min(first, max(marked, default=0))
+        if start <= checkpoint.log_start_offset:
+            return None
+        self._checkpoints.note_log(self._key, replace(checkpoint, log_start_offset=start))
+        return None if self._checkpoints.try_commit() else start
 
     def _replace_lost_start(self, log_start_offset: int, first: int) -> range:
         """Create empty files for the removed segments below `first`. Returns their base offsets.

@@ -124,7 +124,10 @@ async def replay(log: LocalLog) -> None:
             if segment.next_offset > offset and not segment.removed:
                 first = max(offset, segment.base_offset)
                 segment.replace_aborted(first, segment.next_offset, aborted)
-        log.producers = replayer.producers
+        oldest = log.segments[0]
+        # While the first segments are missing, the state from the snapshot is the more complete.
+        if offset != oldest.base_offset or all(one.size for one in oldest.damage):
+            log.producers = replayer.producers
         log.on_rewritten()  # the last stable offset
         damage.unreplayed = []
         damage.note_unreplayed(replayer.unreplayed)

@@ -1,6 +1,8 @@
 """Somebody removes the folder of an open log."""
 
 import asyncio
+import errno
+from dataclasses import replace
 
 import pytest
 
@@ -8,7 +10,17 @@ from ottla.core.errors import ProtocolError
 from storage.config import LogConfig
 from storage.housekeeping import COLD_INTERVAL_MS
 from storage.repair import repair
-from tests.support.storage.disk import FOLDER, TOPIC_ID, Disk, append, batch, fill, marker, read_all
+from tests.support.storage.disk import (
+    FOLDER,
+    SMALL,
+    TOPIC_ID,
+    Disk,
+    append,
+    batch,
+    fill,
+    marker,
+    read_all,
+)
 
 
 @pytest.mark.parametrize("noticed", ["after an append", "while idle", "at the stop"])
@@ -69,6 +81,62 @@ def test_a_replica_keeps_its_log_start_until_removed_segments_are_repaired(start
     assert log.damage.at(start_offset).end_offset == second
     assert asyncio.run(repair(log, start_offset, second, removed))
     assert read_all(disk.restart()) == before
+
+
+def without_first_segment(disk):
+    disk.vfs.unlink(disk.path(disk.restart().segments[0].base_offset))
+    return start_as_replica(disk)
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_producers_of_removed_segments_stay_known(is_restarted):
+    disk = Disk()
+    log = disk.open()
+    append(log, batch(producer_id=7, sequence=0))
+    append(log, batch(producer_id=6, sequence=0, transactional=True))
+    fill(log, 30)
+    log = without_first_segment(disk)
+    if is_restarted:
+        log = disk.restart()
+    assert append(log, batch(producer_id=7, sequence=0)).duplicate
+    assert log.producers.first_open_offset() == 1
+
+
+def test_removed_segments_expire_with_the_next_one():
+    disk = Disk(replace(SMALL, retention_ms=100_000))
+    fill(disk.open(), 50)
+    disk.clock.advance(90_000)
+    log = without_first_segment(disk)
+    assert not log.delete_old_segments(disk.clock.timestamp_ms(), 50)
+    log.delete_old_segments(disk.clock.timestamp_ms() + 20_000, 50)
+    assert log.log_start_offset == 50
+
+
+def test_a_truncation_into_removed_segments_ends_at_the_log_start():
+    disk = Disk()
+    disk.open().reset_to(3_000_000)
+    fill(disk.open(), 50)
+    log = without_first_segment(disk)
+    log.truncate_to(3_000_003)
+    assert log.log_start_offset == log.log_end_offset == 3_000_000
+
+
+@pytest.mark.parametrize("is_unlinked", [True, False])
+def test_retention_on_a_full_disk_is_distinguished_from_a_removal(is_unlinked):
+    disk = Disk()
+    fill(disk.open(), 50)
+    log = disk.restart()
+    disk.store.failure = OSError(errno.ENOSPC, "full")
+    log.advance_log_start(20)
+    assert log.delete_old_segments(0, 50)
+    if is_unlinked:
+        log.unlink_removed(disk.clock.now_ms())
+    for _ in range(2):
+        log = start_as_replica(disk)
+        assert (log.log_start_offset, log.lost_its_start) == (20, False)
+    disk.vfs.unlink(disk.path(20))
+    log = start_as_replica(disk)
+    assert (log.log_start_offset, log.lost_its_start) == (20, True)
 
 
 def test_a_replica_keeps_the_rest_if_a_removed_first_segment_was_never_synced():
