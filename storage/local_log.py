@@ -46,11 +46,11 @@ from storage.durability import Durability
 from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
 from storage.log_health import LogHealth
 from storage.readable_log import ReadableLog
-from storage.recovery import load_log, mark_deleted_start
+from storage.recovery import load_log
 from storage.replay_limit import Replay
 from storage.replaying import Replayer
 from storage.segment import Segment
-from storage.segments import Segments
+from storage.segments import Segments, mark_deleted_start
 from storage.skipped_offsets import load_skipped
 from storage.slices import FRESH_MS
 from storage.snapshots import ProducerSnapshots

@@ -43,6 +43,7 @@ from storage.producers import ProducerState
 from storage.replaying import Replayer, Unreplayed
 from storage.scan import read_pages
 from storage.segment import Expected, Segment
+from storage.segments import mark_deleted_start
 from storage.snapshots import ProducerSnapshots
 from storage.transaction_index import refuse_newer
 from storage.vfs import OpenMode, Vfs, VfsFile
@@ -118,16 +119,6 @@ def note_unclean_logs(vfs: Vfs, directory: LogDirectory) -> None:
                 if names.parse_folder(name) or names.parse_kept(name):
                     with contextlib.suppress(NotADirectoryError):
                         vfs.open(os.path.join(directory.path, name, names.UNCLEAN), OpenMode.CREATE)
-
-
-def mark_deleted_start(vfs: Vfs, folder: str, offset: int) -> None:
-    """Record in an empty file that the broker itself deleted the segments below `offset`. Blocks.
-
-    Call this if the checkpoints cannot be written, or the next start would miss the segments.
-    """
-    name = names.segment_name(offset) + names.DELETED_START_SUFFIX
-    with contextlib.suppress(OSError):  # the records then count as damaged, which loses nothing
-        vfs.open(os.path.join(folder, name), OpenMode.CREATE)
 
 
 class _Loader:
@@ -287,15 +278,9 @@ class _Loader:
         Returns the new log start if the checkpoints could not be written.
         """
         checkpoint = self._checkpoints.log(self._key)
-        if checkpoint is None or checkpoint.log_start_offset >= first:
-            return None
-        deleted = names.offsets_of(self._found, names.LOG_SUFFIX + names.DELETED_SUFFIX)
-        if deleted and deleted[0] < first and not self._clean:
-            start = first
-        else:
-            marked = names.offsets_of(self._found, names.DELETED_START_SUFFIX)
-            start = min(first, max(marked, default=0))
-        if start <= checkpoint.log_start_offset:
+        marked = names.offsets_of(self._found, names.DELETED_START_SUFFIX)
+        start = min(first, max(marked, default=0))
+        if checkpoint is None or start <= checkpoint.log_start_offset:
             return None
         self._checkpoints.note_log(self._key, replace(checkpoint, log_start_offset=start))
         return None if self._checkpoints.try_commit() else start

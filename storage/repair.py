@@ -42,6 +42,10 @@ from storage.validation import check_replicated
 from storage.vfs import Buffer, OpenMode, VfsFile, write_all
 
 
+class SegmentTooLarge(ProtocolError):
+    """The batches of several missing segments do not fit into one."""
+
+
 async def damaged_bytes(log: Log, damage: Damage, bytes_max: int) -> bytes:
     """Return the first bytes of a range as they are, or none if the range has changed."""
     segment = log.segment_at(damage.base_offset)
@@ -70,6 +74,8 @@ async def repair(
     log.is_rewritten = True
     try:
         if keeps_bytes:
+            if not damage.size:
+                await asyncio.to_thread(_check_not_put_back, log, segment)
             await asyncio.to_thread(_keep, log, segment.batches().file, damage)
         if base_offset < log.log_start_offset:
             if (whole := await _with_deleted_part(log, segment, damage, batches)) is None:
@@ -131,7 +137,7 @@ class _Repair:
         file = segment.batches().file
         data = await asyncio.to_thread(self._fitted, memoryview(batches))
         if segment.size - damage.size + len(data) > RELATIVE_OFFSET_MAX:
-            raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, f"{file.path} would exceed 2 GiB")
+            raise SegmentTooLarge(ErrorCode.KAFKA_STORAGE_ERROR, f"{file.path} would exceed 2 GiB")
         is_same = self._end_offset == damage.end_offset and len(data) == damage.size
         if not is_same and self._is_current:
             log.seal(segment)
@@ -419,6 +425,15 @@ def _with_markers(
             patch_offset_and_epoch(batch, 0, base_offset=at, leader_epoch=_epoch_at(epochs, at))
             parts[at] = batch
     return b"".join(parts[offset] for offset in sorted(parts))
+
+
+def _check_not_put_back(log: Log, segment: Segment) -> None:
+    """Refuse to give up missing records if somebody has put their file back meanwhile."""
+    path = segment.file_path(names.LOG_SUFFIX)
+    with contextlib.suppress(FileNotFoundError):
+        if segment.sealed and log.vfs.open(path, OpenMode.READ).size() > segment.size:
+            message = f"{path} has grown: restart its broker, which then reads the file"
+            raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, message)
 
 
 def _keep(log: Log, file: VfsFile, damage: Damage) -> None:

@@ -16,6 +16,8 @@ storage/README.md).
 
 from __future__ import annotations
 
+import contextlib
+import os
 import weakref
 from array import array
 from bisect import bisect_left, bisect_right
@@ -34,7 +36,7 @@ from storage.open_segments import OpenSegments
 from storage.segment import Segment
 from storage.segment_summary import SegmentSummary
 from storage.slices import LogSlice
-from storage.vfs import Vfs
+from storage.vfs import OpenMode, Vfs
 from storage.write_queue import WriteQueue
 
 _BOUNDARIES_MAX = 256  # 16 bytes each; above this, the older half is dropped
@@ -258,6 +260,8 @@ class Segments:
 
     def begin_anew(self, offset: int, timestamp_ms: int, unlink_ms: int) -> None:
         """Remove all segments and start an empty one at `offset`."""
+        if offset > self._bases[0]:
+            self._mark_start(offset, unlink_ms)
         for segment in reversed(self._segments):
             self._take_out(segment, unlink_ms)
         self._sync_folder()
@@ -277,10 +281,18 @@ class Segments:
 
         `count` excludes the active one.
         """
+        self._mark_start(self._bases[count], unlink_ms)
         for _ in range(count):
             segment = self._segments.pop(0)
             del self._bases[0]
             self._take_out(segment, unlink_ms)
+
+    def _mark_start(self, offset: int, unlink_ms: int) -> None:
+        def mark() -> None:
+            path = mark_deleted_start(self._vfs, self._folder, offset)
+            self._unlinked_later.append((unlink_ms, path))
+
+        self._writes.add(mark, may_repeat=True)
 
     def replace(self, sources: Sequence[Segment], cleaned: Segment, unlink_ms: int) -> bool:
         """Replace the sources with the segment that compaction wrote as `*.cleaned`.
@@ -365,6 +377,18 @@ class Segments:
             _, path = self._unlinked_later.pop(0)
             if self._vfs.exists(path):
                 self._vfs.unlink(path)
+
+
+def mark_deleted_start(vfs: Vfs, folder: str, offset: int) -> str:
+    """Record in an empty file that the broker deletes the segments below `offset`. Blocks.
+
+    Returns the file's path. The file must stay until the checkpoints have the new log start, or the
+    next start concludes that somebody else has removed the segments.
+    """
+    path = os.path.join(folder, names.segment_name(offset) + names.DELETED_START_SUFFIX)
+    with contextlib.suppress(OSError):  # a full disk must not prevent the deletion
+        vfs.open(path, OpenMode.CREATE)
+    return path
 
 
 def _note_open(open_segments: OpenSegments, owner: weakref.ref[Segments], segment: Segment) -> None:

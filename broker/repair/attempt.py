@@ -13,7 +13,7 @@ from broker.repair.copies import cut, is_gap
 from broker.repair.sources import ARCHIVE, Responses, Sources, compacted_of, name_of, originals_in
 from broker.repair.status import RangeState, RepairCounts
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.repair import damaged_bytes, repair, with_needed_markers
+from storage.repair import SegmentTooLarge, damaged_bytes, repair, with_needed_markers
 
 if TYPE_CHECKING:
     from storage.damage import Damage
@@ -39,6 +39,8 @@ class Failure:
     """Why the log has refused a copy."""
     distrusted: Collection[int] = ()
     """The sources whose batches did not fit. The next attempt leaves them out."""
+    is_too_large: bool = False
+    """Whether more is missing than fits into one segment."""
 
     @property
     def absent(self) -> list[int]:
@@ -100,6 +102,7 @@ class Attempt:
                 await self._write_pieces()
         except ProtocolError as error:
             failure = Failure(error=f"a copy could not be written: {error.message or error}")
+            failure.is_too_large = isinstance(error, SegmentTooLarge)
             if error.code is ErrorCode.CORRUPT_MESSAGE:
                 failure.distrusted = {*distrusted, *(source for source, _, _ in self._pieces)}
             return failure

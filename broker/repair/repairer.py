@@ -194,10 +194,10 @@ class Repairer:
         if before is None or before.state is not failure.state:
             logger.error("%s cannot be repaired now: %s", name, failure)
         # Not at once: the other replicas may first need this log for their own repairs.
-        is_outdated = one.backoff.is_at_max and any(
-            part.are_ahead_of(log) for part in failure.lacking
+        needs_new_log = one.backoff.is_at_max and (
+            failure.is_too_large or any(part.are_ahead_of(log) for part in failure.lacking)
         )
-        if is_outdated or (rules_of(self._metadata.state) < 28 and failure.lacking):
+        if needs_new_log or (rules_of(self._metadata.state) < 28 and failure.lacking):
             self._replicas.maybe_replace_log(replica)
 
     async def _attempt(

@@ -166,8 +166,8 @@ class ReplicaLogs:
         The folder is later renamed to end in `ending`, such as `-diverged`, and the log is copied
         from the leader again.
 
-        Pass None for a log that has only lost records at its end. The rest of that log is valid, so
-        the replica keeps it and fetches the missing records.
+        Pass None for a log that has only lost records at its start or end. The rest of that log is
+        valid, so the replica keeps it and fetches the missing records.
         """
         self.failed[key] = ReplicaState.DAMAGED
         self._diverged[key] = ending
@@ -238,8 +238,10 @@ class ReplicaLogs:
                 ),
             )
             if len(topic.partitions[index].replicas) > 1:
-                # An intact replica should lead. If none can, the records are repaired later.
-                self.note_diverged(key, DAMAGED_ENDING)
+                # An intact replica should lead. A log that can be repaired stays, since it may have
+                # records that the others lack too.
+                can_be_repaired = bool(outcome.segments[0].damage) and not outcome.segments[0].size
+                self.note_diverged(key, None if can_be_repaired else DAMAGED_ENDING)
                 return None
         if outcome.lost_its_end:
             outcome.lost_its_end = False

@@ -225,3 +225,26 @@ def test_removed_old_segments_return_even_if_no_other_replica_can_lead_at_the_st
             admin.list_offsets({(topic, 0): OffsetSpec.EARLIEST})[topic, 0].offset == start_offset
         )
     assert read(cluster, topic, start_offset) == RECORDS[start_offset:]
+
+
+def test_a_follower_that_lost_fewer_old_segments_than_its_leader_supplies_the_rest(cluster):
+    topic = cluster.fresh_topic(
+        partitions=1,
+        replication_factor=2,
+        settings={"segment.bytes": 400, "min.insync.replicas": 1},
+    )
+    for first in range(0, 100, 25):
+        write(cluster, topic, range(first, first + 25))
+    with Admin(cluster.bootstrap) as admin:
+        leader, follower = admin.describe_topic(topic).partitions[0].replicas
+    for node_id, count in (follower, 1), (leader, 2):
+        cluster.stop(node_id)
+        files = sorted((log_directory(cluster, node_id) / f"{topic}-0").glob("*.log"))
+        if node_id == follower:
+            kept = int(files[1].stem)
+        for file in files[:count]:
+            file.unlink()
+    cluster.start(leader)
+    reported(cluster, leader, "records_damaged")
+    cluster.start(follower)
+    assert read(cluster, topic, kept) == RECORDS[kept:]

@@ -9,7 +9,9 @@ import pytest
 from ottla.core.errors import ProtocolError
 from storage.config import LogConfig
 from storage.housekeeping import COLD_INTERVAL_MS
-from storage.repair import repair
+from storage.repair import give_up, repair
+from storage.vfs import OpenMode
+from tests.support.storage.compaction import COMPACTED, compact
 from tests.support.storage.disk import (
     FOLDER,
     SMALL,
@@ -137,6 +139,31 @@ def test_retention_on_a_full_disk_is_distinguished_from_a_removal(is_unlinked):
     disk.vfs.unlink(disk.path(20))
     log = start_as_replica(disk)
     assert (log.log_start_offset, log.lost_its_start) == (20, True)
+
+
+@pytest.mark.parametrize("start_offset", [0, 20], ids=["compaction", "retention"])
+def test_leftovers_of_a_crash_do_not_make_a_removal_look_deliberate(start_offset):
+    disk = Disk(SMALL if start_offset else COMPACTED)
+    fill(disk.open(), 50)
+    log = disk.restart()
+    log.advance_log_start(start_offset)
+    assert log.delete_old_segments(0, 50) if start_offset else compact(disk, log)
+    assert "0.log.deleted" in disk.files()
+    disk.vfs.unlink(disk.path(start_offset))
+    log = start_as_replica(disk)
+    assert (log.log_start_offset, log.lost_its_start) == (start_offset, True)
+
+
+def test_a_file_that_is_put_back_under_a_running_broker_is_not_given_up():
+    disk = Disk()
+    fill(disk.open(), 50)
+    second = disk.open().segments[1].base_offset
+    removed = disk.open().read(0, 1 << 20, end_offset=second).read()
+    log = without_first_segment(disk)
+    disk.vfs.open(disk.path(0), OpenMode.WRITE).write(removed)
+    with pytest.raises(ProtocolError, match="restart its broker"):
+        asyncio.run(give_up(log, 0, second))
+    assert len(read_all(start_as_replica(disk))) == 50
 
 
 def test_a_replica_keeps_the_rest_if_a_removed_first_segment_was_never_synced():

@@ -253,6 +253,17 @@ async def test_below_level_28_a_log_is_replaced_only_if_another_can_lead(tmp_pat
 
 
 @in_loop
+async def test_a_log_is_replaced_if_the_repaired_segment_would_be_too_large(tmp_path, monkeypatch):
+    monkeypatch.setattr("storage.repair.RELATIVE_OFFSET_MAX", 10)
+    monkeypatch.setattr(repairer, "PAUSE_MS_MAX", 2 * repairer.PAUSE_MS_MIN)
+    async with brokers_of(tmp_path, (1, 2)) as brokers:
+        states = brokers.cluster.nodes[2].manager.replica_states
+        brokers.flip(2, 4)
+        await brokers.notice(2)
+        await async_wait_until(lambda: states() == {(TOPIC_ID, 0): ReplicaState.DAMAGED})
+
+
+@in_loop
 async def test_a_copy_is_dropped_if_the_log_was_truncated_meanwhile(tmp_path):
     async with brokers_of(tmp_path, (1, 2)) as brokers:
         brokers.cluster.elect(None)
