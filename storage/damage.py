@@ -72,6 +72,9 @@ class LogDamage:
         self.unreplayed: list[Unreplayed] = []
         self.replay_offset: int | None = None
         """Producers and transactions are provisional from this offset on."""
+        self.knows_producers = False
+        """Whether the log's producers include those of removed first segments, from a snapshot. A
+        replay would forget them, so it derives only the aborted transactions."""
         self.uncertain_offset: int | None = None
         """From this offset on, it is unknown which records are aborted."""
         self.reported: dict[tuple[int, int], None] = {}
@@ -117,9 +120,14 @@ class LogDamage:
         return next((d for d in self.ranges if d.base_offset <= offset < d.end_offset), None)
 
     @property
+    def age_ms(self) -> int:
+        """How long ago the newest range was found."""
+        return self.clock.now_ms() - self._found_ms
+
+    @property
     def wait_ms(self) -> int:
         """How much longer readers wait for a repair."""
-        return max(0, self._found_ms + WAIT_MS - self.clock.now_ms()) if self.ranges else 0
+        return max(0, WAIT_MS - self.age_ms) if self.ranges else 0
 
     @property
     def is_busy(self) -> bool:

@@ -50,7 +50,7 @@ from storage.recovery import load_log
 from storage.replay_limit import Replay
 from storage.replaying import Replayer
 from storage.segment import Segment
-from storage.segments import Segments, mark_deleted_start
+from storage.segments import Segments
 from storage.skipped_offsets import load_skipped
 from storage.slices import FRESH_MS
 from storage.snapshots import ProducerSnapshots
@@ -150,6 +150,7 @@ class LocalLog(ReadableLog):
         self.deletions = Deletions(vfs, folder, self.key.encode(), clock, self.queue_change)
         self.deletions.load(self.log_end_offset)
         self.damage = LogDamage(self, clock, loaded.damage_files)
+        self.damage.knows_producers = loaded.knows_producers
         self.damage.open(loaded.unreplayed, loaded.replay_offset, loaded.suspects)
         self.skipped = load_skipped(loaded.segments, self.producers)
         """The recent offsets that do not count as the lag of a group."""
@@ -402,6 +403,7 @@ class LocalLog(ReadableLog):
         except (DecodeError, OSError) as error:
             self._health.stop(f"its producers could not be read after a truncation: {error}")
             self._health.read_failed(error)
+        self.damage.knows_producers &= not replayer.unreplayed
         self.damage.note_unreplayed(replayer.unreplayed)
 
     def replayer_at(self, offset: int) -> Replayer:
@@ -435,9 +437,9 @@ class LocalLog(ReadableLog):
         count, noted = self._segments.count_due(now_ms), self._durability.noted
         if count and (noted is None or noted.log_start_offset >= self._segments.base_offsets[0]):
             is_committed = self._checkpoints.try_commit()
-            self._segments.unlink_removed(count)
-            if not (is_committed or self._checkpoints.try_commit()):
-                mark_deleted_start(self.vfs, self.folder, self._segments.base_offsets[0])
+            self._segments.unlink_removed(count, keeps_mark=not is_committed)
+            if not is_committed:
+                self._checkpoints.try_commit()
 
     # Syncing and checkpoints
 

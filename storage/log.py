@@ -225,6 +225,7 @@ class Log(LocalLog):
         self._note(((0, header, None),), len(data), timestamp_ms)
         segment.note_damage(damage)
         unreplayed = Unreplayed(offset, end_offset, self.producers.first_open_offset())
+        self.damage.knows_producers = False
         self.damage.note_unreplayed([unreplayed], is_local=False)
         self._roll_empty(timestamp_ms)  # the repair then only has to continue the file
 

@@ -43,7 +43,6 @@ from storage.producers import ProducerState
 from storage.replaying import Replayer, Unreplayed
 from storage.scan import read_pages
 from storage.segment import Expected, Segment
-from storage.segments import mark_deleted_start
 from storage.snapshots import ProducerSnapshots
 from storage.transaction_index import refuse_newer
 from storage.vfs import OpenMode, Vfs, VfsFile
@@ -76,6 +75,8 @@ class LoadedLog:
     unreplayed: list[Unreplayed] = field(default_factory=list)
     replay_offset: int | None = None
     """If set, producers and aborted transactions are still to be derived from this offset on."""
+    knows_producers: bool = False
+    """See `LogDamage.knows_producers`."""
     suspects: list[int] = field(default_factory=list)
     """Offsets whose batches are still to be examined."""
     unconfirmed_epochs: list[tuple[int, int]] = field(default_factory=list)
@@ -213,7 +214,10 @@ class _Loader:
         snapshots = ProducerSnapshots(self._checkpoints, self._key)
         provisional = names.offsets_of(damage_files, names.REPLAY_SUFFIX)
         # If the first segments were removed, only the snapshot knows their producers.
-        if not provisional or (provisional == [first] and not self._file_of(first).size()):
+        uses_snapshot = not provisional or (
+            provisional == [first] and not self._file_of(first).size()
+        )
+        if uses_snapshot:
             self._replayer = Replayer(*snapshots.latest(first, trusted), self._timestamp_ms)
         self._load_segments(bases)
         # A missing segment has taken its aborted transactions along.
@@ -246,6 +250,9 @@ class _Loader:
             lost_its_end=self._lost_its_end,
             unreplayed=self._replayer.unreplayed,
             replay_offset=min(*provisional, self._recovery_point) if provisional else None,
+            knows_producers=uses_snapshot
+            and first in provisional
+            and not self._replayer.unreplayed,
             suspects=self._suspects,
             unconfirmed_epochs=self._unconfirmed_epochs,
         )
@@ -261,29 +268,28 @@ class _Loader:
         except DecodeError as error:
             raise self._damaged(str(error), self._recovery_point) from error
         bases = [base for name in found if (base := names.base_offset_of(name)) is not None]
-        unsaved_start = self._note_deleted_start(min(bases, default=0))
+        is_start_saved = self._note_deleted_start(min(bases, default=0))
         kept = {names.segment_name(base) for base in bases}
         for name in found:
             stem, suffix = os.path.splitext(name)
             orphan = suffix in names.DERIVED_SUFFIXES and stem not in kept
-            if orphan or suffix in _LEFTOVERS:
+            is_needed = name.endswith(names.DELETED_START_SUFFIX) and not is_start_saved
+            if orphan or (suffix in _LEFTOVERS and not is_needed):
                 self._vfs.unlink(os.path.join(self._folder, name))
-        if unsaved_start is not None:
-            mark_deleted_start(self._vfs, self._folder, unsaved_start)
         return sorted(bases)
 
-    def _note_deleted_start(self, first: int) -> int | None:
+    def _note_deleted_start(self, first: int) -> bool:
         """Raise the stored log start towards `first`, as far as the broker itself deleted segments.
 
-        Returns the new log start if the checkpoints could not be written.
+        Returns False if the checkpoints could not be written.
         """
         checkpoint = self._checkpoints.log(self._key)
         marked = names.offsets_of(self._found, names.DELETED_START_SUFFIX)
         start = min(first, max(marked, default=0))
         if checkpoint is None or start <= checkpoint.log_start_offset:
-            return None
+            return True
         self._checkpoints.note_log(self._key, replace(checkpoint, log_start_offset=start))
-        return None if self._checkpoints.try_commit() else start
+        return self._checkpoints.try_commit()
 
     def _replace_lost_start(self, log_start_offset: int, first: int) -> range:
         """Create empty files for the removed segments below `first`. Returns their base offsets.

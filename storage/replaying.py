@@ -124,9 +124,7 @@ async def replay(log: LocalLog) -> None:
             if segment.next_offset > offset and not segment.removed:
                 first = max(offset, segment.base_offset)
                 segment.replace_aborted(first, segment.next_offset, aborted)
-        oldest = log.segments[0]
-        # While the first segments are missing, the state from the snapshot is the more complete.
-        if offset != oldest.base_offset or all(one.size for one in oldest.damage):
+        if not damage.knows_producers:
             log.producers = replayer.producers
         log.on_rewritten()  # the last stable offset
         damage.unreplayed = []
@@ -135,7 +133,7 @@ async def replay(log: LocalLog) -> None:
             # The result must be durable before the next start relies on it.
             await damage.in_thread(partial(_save, log) if damage.is_opening else log.flush)
             if not damage.unreplayed:
-                damage.replay_offset = None
+                damage.replay_offset, damage.knows_producers = None, False
                 damage.refresh()
                 log.ask_for_snapshot()
         return

@@ -288,8 +288,16 @@ class Segments:
             self._take_out(segment, unlink_ms)
 
     def _mark_start(self, offset: int, unlink_ms: int) -> None:
+        """Record in an empty file that the broker deletes the segments below `offset`.
+
+        The file must stay until the checkpoints have the new log start, or the next start concludes
+        that somebody else has removed the segments.
+        """
+        path = os.path.join(self._folder, names.segment_name(offset) + names.DELETED_START_SUFFIX)
+
         def mark() -> None:
-            path = mark_deleted_start(self._vfs, self._folder, offset)
+            with contextlib.suppress(OSError):  # a full disk must not prevent the deletion
+                self._vfs.open(path, OpenMode.CREATE)
             self._unlinked_later.append((unlink_ms, path))
 
         self._writes.add(mark, may_repeat=True)
@@ -372,23 +380,15 @@ class Segments:
         """How many removed files may be unlinked."""
         return sum(1 for _ in takewhile(lambda one: one[0] <= now_ms, self._unlinked_later))
 
-    def unlink_removed(self, count: int) -> None:
+    def unlink_removed(self, count: int, *, keeps_mark: bool) -> None:
+        """With `keeps_mark`, the file that records the current start stays for a later call."""
+        mark = names.segment_name(self._bases[0]) + names.DELETED_START_SUFFIX
         for _ in range(count):
-            _, path = self._unlinked_later.pop(0)
-            if self._vfs.exists(path):
+            unlink_ms, path = self._unlinked_later.pop(0)
+            if keeps_mark and path.endswith(mark):
+                self._unlinked_later.append((unlink_ms, path))
+            elif self._vfs.exists(path):
                 self._vfs.unlink(path)
-
-
-def mark_deleted_start(vfs: Vfs, folder: str, offset: int) -> str:
-    """Record in an empty file that the broker deletes the segments below `offset`. Blocks.
-
-    Returns the file's path. The file must stay until the checkpoints have the new log start, or the
-    next start concludes that somebody else has removed the segments.
-    """
-    path = os.path.join(folder, names.segment_name(offset) + names.DELETED_START_SUFFIX)
-    with contextlib.suppress(OSError):  # a full disk must not prevent the deletion
-        vfs.open(path, OpenMode.CREATE)
-    return path
 
 
 def _note_open(open_segments: OpenSegments, owner: weakref.ref[Segments], segment: Segment) -> None:

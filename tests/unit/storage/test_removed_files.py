@@ -104,6 +104,41 @@ def test_producers_of_removed_segments_stay_known(is_restarted):
     assert log.producers.first_open_offset() == 1
 
 
+@pytest.mark.parametrize("is_given_up", [False, True])
+def test_producers_stay_known_if_removed_segments_are_never_repaired(is_given_up):
+    disk = Disk()
+    append(disk.open(), batch(producer_id=7, sequence=0))
+    fill(disk.open(), 49)
+    log = without_first_segment(disk)
+
+    async def end_the_range():
+        if is_given_up:
+            assert await give_up(log, 0, log.damage.at(0).end_offset)
+        else:
+            log.advance_log_start(20)
+            assert log.delete_old_segments(0, 50)
+        await log.damage.settled()
+
+    asyncio.run(end_the_range())
+    assert log.damage.replay_offset is None
+    assert append(disk.restart(), batch(producer_id=7, sequence=0)).duplicate
+
+
+def test_only_the_newest_mark_of_retention_waits_for_the_checkpoints():
+    disk = Disk()
+    fill(disk.open(), 50)
+    log = disk.restart()
+    disk.store.failure = OSError(errno.ENOSPC, "full")
+    for offset in (10, 20):
+        log.advance_log_start(offset)
+        assert log.delete_old_segments(0, 50)
+        log.unlink_removed(disk.clock.now_ms())
+    assert [name for name in disk.files() if "deleted" in name] == ["20.start.deleted"]
+    disk.store.failure = None
+    log.unlink_removed(disk.clock.now_ms())
+    assert "20.start.deleted" not in disk.files()
+
+
 def test_removed_segments_expire_with_the_next_one():
     disk = Disk(replace(SMALL, retention_ms=100_000))
     fill(disk.open(), 50)
