@@ -28,6 +28,7 @@ from broker.replication.interfaces import (
     RemoteTier,
     view_of,
 )
+from broker.replication.leader.damaged_end import Action, decide_at_damage
 from broker.replication.leader.service import ReplicationService
 from broker.replication.log_moves import LogMoves
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
@@ -53,6 +54,7 @@ from ottla.core.problems import Problem
 from ottla.core.slicing import for_each
 from storage.compaction.deletions import KEEP_ALL, Limits
 from storage.config import LogConfig
+from storage.damage import Damage
 from storage.names import DAMAGED_ENDING
 
 if TYPE_CHECKING:
@@ -439,9 +441,20 @@ class ReplicaManager:
     def damage_changed(self, partition: Replica) -> None:
         self.on_damage(partition)
 
-    @property
-    def sends_placeholders(self) -> bool:
-        return rules_of(self._metadata.state) >= 28
+    def follower_at_damage(self, partition: Replica, damage: Damage) -> bool:
+        state = self._metadata.state
+        if rules_of(state) < 28:
+            return False
+        action = decide_at_damage(partition, damage, state)
+        if action is Action.RESIGN:
+            logger.warning(
+                "%s-%d: the log ends in damaged records that were never committed, so this leader "
+                "resigns",
+                partition.topic,
+                partition.index,
+            )
+            self._health.log_diverged(partition, None)
+        return action is Action.SEND_PLACEHOLDER
 
     def log_diverged(self, partition: Replica) -> None:
         self._health.log_diverged(partition)

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from controller.state import MissedMarker, PartitionMetadata
+    from storage.damage import Damage
     from storage.log import Log
 
 
@@ -81,12 +82,12 @@ class PartitionHost(Protocol):
         """
         ...
 
-    @property
-    def sends_placeholders(self) -> bool:
-        """Whether a leader may send followers a placeholder for batches that are damaged on disk.
+    def follower_at_damage(self, partition: Replica, damage: Damage) -> bool:
+        """Handle a follower that has waited too long for the repair of the leader's log.
 
-        The placeholder marks those offsets as damaged in the follower's log, so that replication
-        can continue past them. It needs metadata.version 28.
+        Return whether to send it a placeholder, which marks those offsets as damaged in its log, so
+        that replication can continue past them. That needs metadata.version 28. This call can make
+        the leader resign instead (leader/damaged_end.py).
         """
         ...
 

@@ -84,12 +84,12 @@ class ReplicaHealth:
             self._changed.set()
         self._look_at_directories()
 
-    def log_diverged(self, partition: Replica, ending: str = DIVERGED_ENDING) -> None:
-        """Take a follower offline because its log is damaged, or cannot be continued from the
+    def log_diverged(self, partition: Replica, ending: str | None = DIVERGED_ENDING) -> None:
+        """Take a replica offline because its log is damaged, or cannot be continued from the
         leader's.
 
         The replica is reported to the controller as damaged. Its folder is later renamed with the
-        suffix `ending`, and the leader's log is copied again.
+        suffix `ending`, and the leader's log is copied again. With None, the log is kept.
         """
         key = (partition.topic_id, partition.index)
         partition.go_offline()

@@ -286,7 +286,9 @@ class Subscription:
         partition, position = self.partition, self.position
         log = partition.usable_log
         damage = log.damage.at(position)
-        if damage is None or error.wait_ms or not partition.host.sends_placeholders:
+        if damage is None or error.wait_ms:
+            return None
+        if not partition.host.follower_at_damage(partition, damage):
             return None
         later_epochs = (start for _, start in log.epochs.entries if start > position)
         self.position = min([damage.end_offset, *later_epochs])

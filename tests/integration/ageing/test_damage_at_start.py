@@ -1,11 +1,15 @@
-"""A broker without replicas starts although a bit has flipped in a batch or in an index."""
+"""A broker starts although a batch or an index is damaged that no other replica has."""
 
+import os
 from contextlib import closing
 
 import confluent_kafka
+import pytest
 
+from ottla.client.admin import Admin
+from ottla.client.model import NewTopic
 from ottla.testing import Cluster
-from tests.support.storage.rot import flip, flip_at, replica_folder
+from tests.support.storage.rot import batches, flip, flip_at, replica_folder
 from tests.support.waiting import wait_until
 
 
@@ -54,3 +58,35 @@ def test_a_flipped_bit_in_the_transaction_index_commits_nothing():
         assert committed_values(cluster, topic, 0) == [b"kept", b"last"]
         cluster.advance(hours=2)
         assert committed_values(cluster, topic, 0) == [b"kept", b"last"]
+
+
+@pytest.mark.parametrize("first_lost", [1, 2], ids=["with a committed one", "only uncommitted"])
+def test_damaged_records_that_were_never_committed_stop_no_consumer(first_lost):
+    topic = "cut"
+    leader, behind, eligible = replicas = (5, 4, 3)  # voters 1 and 2 keep the quorum
+    with Cluster(brokers=5) as cluster:
+        with Admin(cluster.bootstrap) as admin:
+            settings = {"min.insync.replicas": "2"}
+            admin.create_topics([NewTopic(topic, -1, -1, settings, {0: replicas})])
+
+        def produce(value, acks="all"):
+            producer = confluent_kafka.Producer({**cluster.client_config, "acks": acks})
+            producer.produce(topic, value)
+            assert producer.flush(60) == 0
+
+        produce(b"0")
+        cluster.stop(behind)
+        produce(b"1")
+        cluster.stop(eligible)
+        produce(b"uncommitted", acks=1)
+        produce(b"uncommitted", acks=1)
+        cluster.stop(leader)
+        path, position, *_ = [*batches(replica_folder(cluster, leader, topic))][first_lost]
+        os.truncate(path, position + 30)
+        for node in (leader, behind, eligible):
+            cluster.start(node, wait=False)
+            cluster.wait_serving(node)
+        cluster.wait_in_sync(topic)
+        produce(b"2")
+        assert committed_values(cluster, topic, 0) == [b"0", b"1", b"2"]
+        assert not [*cluster.directory.glob(f"node-*/log/{topic}-0.*")]

@@ -10,6 +10,8 @@ from broker.control.requests import ReplicaState
 from broker.generated.repair_pb2 import Copy
 from broker.repair import attempt, log_source, repairer, sources
 from broker.repair.status import RangeState
+from broker.replication.leader import damaged_end
+from broker.replication.leader.damaged_end import Action, decide_at_damage
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from storage import damage
@@ -203,8 +205,11 @@ async def test_a_new_follower_joins_without_a_range_and_receives_it_later(tmp_pa
         assert brokers.content(1) == brokers.content(2) == brokers.content(3)
 
 
+@pytest.mark.parametrize("is_last", [False, True])
 @in_loop
-async def test_a_batch_that_is_lost_before_its_commit_is_not_acknowledged(tmp_path, monkeypatch):
+async def test_a_batch_that_is_lost_before_its_commit_is_not_acknowledged(
+    tmp_path, monkeypatch, is_last
+):
     def send():
         records = [(None, b"value", (), 1_700_000_000_000)]
         batch = build_batch(records, producer_id=7, producer_epoch=0, base_sequence=0)
@@ -217,12 +222,16 @@ async def test_a_batch_that_is_lost_before_its_commit_is_not_acknowledged(tmp_pa
         brokers.cluster.elect(1)
         send()
         committed = leader.wait_committed(3, leader.leader_epoch)
+        if not is_last:
+            await produce(leader, b"later", b"records", acks=1)
         await wait_written(leader, 3, leader.leader_epoch)
         brokers.flip(1, 2)
         metadata.hear()
         await async_wait_until(committed.done)
         assert committed.exception().code is ErrorCode.KAFKA_STORAGE_ERROR
-        await brokers.fill(1)
+        if is_last:
+            assert (leader.is_leader, brokers.log(2).log_end_offset) == (False, 2)
+            return
         with pytest.raises(ProtocolError, match="being repaired"):
             send()
         await brokers.repaired(1, 2)  # from the retry
@@ -250,6 +259,39 @@ async def test_below_level_28_a_log_is_replaced_only_if_another_can_lead(tmp_pat
         await async_wait_until(lambda: not states())
         await brokers.stuck(1)
         assert brokers.log(1).log_end_offset == 20
+
+
+@pytest.mark.parametrize(
+    ("last_offset", "elr", "wait_ms", "action"),
+    [
+        (4, (2,), NEVER_MS, Action.RESIGN),
+        (4, (3,), NEVER_MS, Action.WAIT),
+        (4, (3,), 0, Action.SEND_PLACEHOLDER),
+        (4, (), NEVER_MS, Action.SEND_PLACEHOLDER),
+        (5, (2,), NEVER_MS, Action.SEND_PLACEHOLDER),
+    ],
+    ids=["eligible", "absent", "absent for long", "no ELR", "intact records follow"],
+)
+@in_loop
+async def test_a_leader_resigns_only_for_an_uncommitted_damaged_end(
+    tmp_path, monkeypatch, last_offset, elr, wait_ms, action
+):
+    monkeypatch.setattr(damage, "WAIT_MS", NEVER_MS)
+    monkeypatch.setattr(damaged_end, "ELIGIBLE_WAIT_MS", wait_ms)
+    async with brokers_of(tmp_path, (1, 2), batches=2) as brokers:
+        leader, cluster = brokers.partition(1), brokers.cluster
+        cluster.nodes[2].metadata.deaf = True
+        cluster.elect(1)
+        for _ in range(4, last_offset + 1):
+            await produce(leader, b"uncommitted", acks=1)
+        await wait_written(leader, last_offset + 1, leader.leader_epoch)
+        brokers.flip(1, 4)
+        await brokers.notice(1)
+        cluster.nodes[2].metadata.hear()
+        await async_wait_until(lambda: leader.machine.followers[2].log_end_offset == 4)
+        cluster.nodes[1].metadata.deaf = True
+        brokers.change(isr=(1,), elr=elr)
+        assert decide_at_damage(leader, brokers.log(1).damage.at(4), cluster.state) is action
 
 
 @in_loop

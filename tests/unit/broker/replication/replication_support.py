@@ -118,6 +118,9 @@ class Host:
     def damage_changed(self, partition: Partition) -> None:
         pass
 
+    def follower_at_damage(self, partition, damage):
+        return self.sends_placeholders
+
     def log_diverged(self, partition: Partition) -> None:
         partition.go_offline()
 
