@@ -214,9 +214,7 @@ class _Loader:
         snapshots = ProducerSnapshots(self._checkpoints, self._key)
         provisional = names.offsets_of(damage_files, names.REPLAY_SUFFIX)
         # If the first segments were removed, only the snapshot knows their producers.
-        uses_snapshot = not provisional or (
-            provisional == [first] and not self._file_of(first).size()
-        )
+        uses_snapshot = not provisional or not self._file_of(first).size()
         if uses_snapshot:
             self._replayer = Replayer(*snapshots.latest(first, trusted), self._timestamp_ms)
         self._load_segments(bases)
@@ -251,7 +249,7 @@ class _Loader:
             unreplayed=self._replayer.unreplayed,
             replay_offset=min(*provisional, self._recovery_point) if provisional else None,
             knows_producers=uses_snapshot
-            and first in provisional
+            and set(provisional) == {first}
             and not self._replayer.unreplayed,
             suspects=self._suspects,
             unconfirmed_epochs=self._unconfirmed_epochs,

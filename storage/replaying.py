@@ -124,7 +124,9 @@ async def replay(log: LocalLog) -> None:
             if segment.next_offset > offset and not segment.removed:
                 first = max(offset, segment.base_offset)
                 segment.replace_aborted(first, segment.next_offset, aborted)
-        if not damage.knows_producers:
+        oldest = log.segments[0]
+        lacks_start = offset == oldest.base_offset and bool(oldest.damage) and not oldest.size
+        if not (damage.knows_producers or lacks_start):  # or else the snapshot knew more
             log.producers = replayer.producers
         log.on_rewritten()  # the last stable offset
         damage.unreplayed = []

@@ -296,11 +296,14 @@ class Segments:
         path = os.path.join(self._folder, names.segment_name(offset) + names.DELETED_START_SUFFIX)
 
         def mark() -> None:
-            with contextlib.suppress(OSError):  # a full disk must not prevent the deletion
-                self._vfs.open(path, OpenMode.CREATE)
+            self._try_create(path)
             self._unlinked_later.append((unlink_ms, path))
 
         self._writes.add(mark, may_repeat=True)
+
+    def _try_create(self, path: str) -> None:
+        with contextlib.suppress(OSError):  # a full disk must not prevent the deletion
+            self._vfs.open(path, OpenMode.CREATE)
 
     def replace(self, sources: Sequence[Segment], cleaned: Segment, unlink_ms: int) -> bool:
         """Replace the sources with the segment that compaction wrote as `*.cleaned`.
@@ -383,12 +386,16 @@ class Segments:
     def unlink_removed(self, count: int, *, keeps_mark: bool) -> None:
         """With `keeps_mark`, the file that records the current start stays for a later call."""
         mark = names.segment_name(self._bases[0]) + names.DELETED_START_SUFFIX
+        kept = None
         for _ in range(count):
             unlink_ms, path = self._unlinked_later.pop(0)
             if keeps_mark and path.endswith(mark):
+                kept = path
                 self._unlinked_later.append((unlink_ms, path))
             elif self._vfs.exists(path):
                 self._vfs.unlink(path)
+        if kept is not None:  # there may have been no room for it before
+            self._try_create(kept)
 
 
 def _note_open(open_segments: OpenSegments, owner: weakref.ref[Segments], segment: Segment) -> None:

@@ -99,6 +99,7 @@ def test_producers_of_removed_segments_stay_known(is_restarted):
     fill(log, 30)
     log = without_first_segment(disk)
     if is_restarted:
+        log.append_placeholder(35, leader_epoch=0)
         log = disk.restart()
     assert append(log, batch(producer_id=7, sequence=0)).duplicate
     assert log.producers.first_open_offset() == 1
@@ -129,6 +130,7 @@ def test_only_the_newest_mark_of_retention_waits_for_the_checkpoints():
     fill(disk.open(), 50)
     log = disk.restart()
     disk.store.failure = OSError(errno.ENOSPC, "full")
+    disk.vfs.fail("open", errno.ENOSPC, path=f"{FOLDER}/{20:020}.start.deleted")
     for offset in (10, 20):
         log.advance_log_start(offset)
         assert log.delete_old_segments(0, 50)
