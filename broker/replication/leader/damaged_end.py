@@ -36,10 +36,11 @@ def decide_at_damage(leader: Replica, damage: Damage, state: ClusterState) -> Ac
     uncommitted = range(max(damage.base_offset, leader.high_watermark), damage.end_offset)
     if not uncommitted or damage.end_offset < log.log_end_offset:
         return Action.SEND_PLACEHOLDER
-    if info is None or info.leader_epoch != leader.leader_epoch:
-        return Action.WAIT
+    machine = leader.machine
+    if info is None or info.partition_epoch != machine.partition_epoch or machine.pending_change:
+        return Action.WAIT  # the ISR is changing, so a follower may no longer be eligible
     for broker_id in (*info.isr, *info.elr):
-        follower, broker = leader.machine.followers.get(broker_id), state.brokers.get(broker_id)
+        follower, broker = machine.followers.get(broker_id), state.brokers.get(broker_id)
         if (
             follower is not None
             and broker is not None

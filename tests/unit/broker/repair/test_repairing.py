@@ -290,8 +290,11 @@ async def test_a_leader_resigns_only_for_an_uncommitted_damaged_end(
         cluster.nodes[2].metadata.hear()
         await async_wait_until(lambda: leader.machine.followers[2].log_end_offset == 4)
         cluster.nodes[1].metadata.deaf = True
-        brokers.change(isr=(1,), elr=elr)
-        assert decide_at_damage(leader, brokers.log(1).damage.at(4), cluster.state) is action
+        found, known = brokers.log(1).damage.at(4), cluster.state.partition(TOPIC_ID, 0)
+        cluster.change(replace(known, isr=(1,), elr=elr))
+        assert decide_at_damage(leader, found, cluster.state) is action
+        brokers.change()  # the leader has not applied this one
+        assert decide_at_damage(leader, found, cluster.state) is not Action.RESIGN
 
 
 @in_loop
