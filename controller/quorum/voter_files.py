@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import re
 import threading
 from dataclasses import replace
 from typing import Final
@@ -70,9 +71,12 @@ class VoterFiles:
         self.read_bytes = 0
         damaged = []
         try:
-            found = decode_mark(read_file_uncached(self._vfs, f"{self._folder}/{MARK_NAME}"))
-            if found.directory_id != self._mark.directory_id:
+            content = read_file_uncached(self._vfs, f"{self._folder}/{MARK_NAME}")
+            if decode_mark(content).directory_id != self._mark.directory_id:
                 return []
+            # A flipped bit can keep the number: a leading 0 becomes a space, or a becomes A.
+            if not re.search(rb"=[0-9a-f]{8}\n\Z", content):
+                raise ValueError("the text of the checksum has changed")
         except FileNotFoundError:
             return []
         except (ValueError, KeyError):

@@ -75,6 +75,16 @@ def test_damage_anywhere_in_a_file_is_repaired_before_the_next_start(name):
         assert voter.files.scrub() == []
 
 
+def test_damage_that_keeps_the_value_of_the_marks_checksum_is_repaired():
+    voter = Voter()
+    while (content := read_file(voter.vfs, "/q/voter.mark"))[-9:-8] != b"0":
+        voter = Voter()  # with another random directory id
+    voter.flip("voter.mark", len(content) - 9)
+    voter.start()
+    assert voter.files.scrub() == ["voter.mark"]
+    assert read_file(voter.vfs, "/q/voter.mark") == content
+
+
 @pytest.mark.parametrize("name", ["journal", "snapshot"])
 def test_a_removed_or_emptied_file_is_written_again(name):
     voter = Voter()
