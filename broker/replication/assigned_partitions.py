@@ -125,6 +125,7 @@ class AssignedPartitions:
         """Apply a metadata delta. A large delta leaves some partitions for `run` to update."""
         state = self._metadata.state
         self._is_noting = True
+        self._is_settled.clear()
         if delta.configs or delta.snapshot:
             self._log_configs.clear()
         if delta.brokers or delta.snapshot:
@@ -381,6 +382,10 @@ class AssignedPartitions:
         self._is_settled.set()
         if registered:
             self.opened.set()
+
+    def is_about_to_lead(self, info: PartitionMetadata) -> bool:
+        """Whether `until_open` can make this broker the leader of a partition that it lacks."""
+        return info.leader_id == self._settings.node_id and not self._is_settled.is_set()
 
     async def until_open(self) -> None:
         """Wait until all assigned logs are open, for OPEN_WAIT_MS_MAX at most."""

@@ -25,6 +25,7 @@ from broker.replication.interfaces import (
     IsrController,
     IsrProposal,
     LeadershipChange,
+    LogNotOpen,
     RemoteTier,
     view_of,
 )
@@ -494,6 +495,8 @@ class ReplicaManager:
         start_in(self._group, work)
 
     def _absent(self, topic: TopicMetadata, index: int) -> ProtocolError:
-        if 0 <= index < len(topic.partitions):
-            return ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        return ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        if not 0 <= index < len(topic.partitions):
+            return ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        if self._assigned.is_about_to_lead(topic.partitions[index]):
+            return LogNotOpen(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)

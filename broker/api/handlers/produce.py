@@ -20,6 +20,9 @@ for it. The response waits until every batch is written (acks=1) or below the hi
 (acks=-1), but at most `timeout_ms` (produce_acks.py).
 With acks=0 there is no response. An error then closes the connection, so that the client notices.
 
+A request also waits up to a second for the log of a new partition to open. If the first batch were
+refused and the next one stored, a producer without idempotence would write them out of order.
+
 Transactional batches may be appended later. The first batch of a transaction in a partition waits
 for the coordinator, and later batches of the same producer wait behind it (`admission`).
 
@@ -40,6 +43,7 @@ from broker.api.quotas.table import QuotaKind
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.session import Session, client_text
 from broker.coordinators.transactions.admission import BatchOrigin
+from broker.replication.interfaces import LogNotOpen
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.core.slicing import SLICED, Pace, TooLong, paced, start, wait
 from ottla.protocol.api import ApiKey
@@ -113,7 +117,6 @@ def _produce(
     refusal = _refusal(version, request)
     if refusal is not None:
         return fail(request, version, refusal.code, refusal.message)
-    replicas = services.replicas
     transactional_id = request.transactional_id
     by_id = version >= 13
     may_wait = True
@@ -132,17 +135,15 @@ def _produce(
             result = PartitionProduceResponse(index)
             results.append(result)
             try:
-                if by_id:
-                    # Dispatch cannot check the right to an unknown id, and the replica of a deleted
-                    # topic may still be open.
-                    if (
-                        topic.topic_id in unknown_ids
-                        or topic.topic_id not in services.metadata.state.topics
-                    ):
-                        raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
-                    partition = replicas.partition_by_id(topic.topic_id, index)
-                else:
-                    partition = replicas.partition(topic.name, index)
+                try:
+                    partition = _partition(services, topic_key, index, unknown_ids)
+                except LogNotOpen:
+                    if pace is None:
+                        raise TooLong from None
+                    if may_wait:
+                        may_wait = False
+                        wait(services.replicas.until_open())
+                    partition = _partition(services, topic_key, index, unknown_ids)
                 batch = _checked(data.records)
                 log = partition.log
                 if log is not None and log.directory.writer.is_behind and may_wait:
@@ -176,6 +177,18 @@ def _produce(
     if failed:
         _report_failed(services, context.session, request, version, response, failed)
     return pending.reply(response, request.timeout_ms) if acks else None
+
+
+def _partition(
+    services: BrokerServices, topic_key: str | bytes, index: int, unknown_ids: Container[bytes]
+) -> Partition:
+    if isinstance(topic_key, str):
+        return services.replicas.partition(topic_key, index)
+    # Dispatch cannot check the right to an unknown id, and the replica of a deleted topic may
+    # still be open.
+    if topic_key in unknown_ids or topic_key not in services.metadata.state.topics:
+        raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
+    return services.replicas.partition_by_id(topic_key, index)
 
 
 def admit(
