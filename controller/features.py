@@ -30,7 +30,7 @@ class Feature:
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
-    # From 3.3-IV3, the first of clusters without ZooKeeper, to 4.1-IV0. It tells clients that
+    # From 3.3-IV3, the first of clusters without ZooKeeper, to 4.2-IV1. It tells clients that
     # KIP-896 and later protocol rules apply.
     RULES_FEATURE: Feature(LEVEL_MIN, LEVEL_MAX, LEVEL_FIRST),
     # 1: groups of the consumer protocol (KIP-848).

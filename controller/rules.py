@@ -15,6 +15,7 @@ what it could:
         tiered topics, groups of users and cut-offs
     28  replicas that repair each other's batches, and that agree on what compaction removes,
         healing, drained brokers, cut-offs of email addresses that ignore case, mirrors
+    29  version 5 of voter.mark
 
 A new cluster begins at the latest level. An existing one keeps its level until somebody finalizes a
 higher one with UpdateFeatures. The active controller proposes that only while every node supports
@@ -45,7 +46,7 @@ RULES_FEATURE: Final = "metadata.version"
 LEVEL_MIN: Final = 7
 """The lowest level that clients see. No cluster of Ottla is below `LEVEL_FIRST`."""
 LEVEL_FIRST: Final = 25
-LEVEL_MAX: Final = 28
+LEVEL_MAX: Final = 29
 """The latest level that this release supports."""
 
 _ADDRESS_LIMITS: Final = "max.connections.per.ip.overrides"

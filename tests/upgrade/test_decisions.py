@@ -21,9 +21,13 @@ from ottla.core.topic_configs import TOPIC_CONFIGS
 from tests.property import cluster_state_machine
 from tests.upgrade.decide import COMMAND, SNAPSHOT
 from tests.upgrade.decisions import Commands, differences
-from tests.upgrade.releases import PRESENT, RELEASES, released
+from tests.upgrade.releases import LEVELS, PRESENT, RELEASES, released
 
-pytestmark = pytest.mark.parametrize("release", RELEASES)
+# Level 0 is a cluster that the first release created, and that nobody has finalized since.
+pytestmark = pytest.mark.parametrize(
+    ("release", "level"),
+    [(release, 0) for release in RELEASES] + [(one, LEVELS[one]) for one in RELEASES[1:]],
+)
 
 NODES = (1, 2, 3)
 VALUES = (
@@ -66,13 +70,16 @@ class Log(Commands):
         self.apply(len(self.frames) + 1, 1, command.SerializeToString())
 
 
-def cluster():
-    """Three brokers and a topic, as the first release would have them."""
+def cluster(level):
+    """Three brokers and a topic."""
     log = Log()
     log.restore(b"")
     log.add(
         take_office=pb.TakeOffice(
-            controller_id=1, cluster_id="a" * 22, default_min_insync_replicas=2
+            controller_id=1,
+            cluster_id="a" * 22,
+            default_min_insync_replicas=2,
+            level_of_new_cluster=level,
         )
     )
     for node in NODES:
@@ -100,8 +107,8 @@ def topic(name, count=3, factor=3, **configs):
     return pb.CreateTopics(topics=[wanted], default_partition_count=1, default_replication_factor=3)
 
 
-def asked_by_clients():
-    log = cluster()
+def asked_by_clients(level):
+    log = cluster(level)
     for (kind, name), keys in SETTINGS.items():
         for key, value, operation in itertools.product(sorted(keys), (*VALUES, None), (0, 1, 2)):
             change = pb.ConfigChange(key=key, value=value, operation=operation)
@@ -146,19 +153,19 @@ def asked_by_clients():
     return log
 
 
-def test_what_clients_ask_for_is_decided_as_before(release):
-    log = asked_by_clients()
+def test_what_clients_ask_for_is_decided_as_before(release, level):
+    log = asked_by_clients(level)
     assert len(log.frames) > 10_000
     assert differences(log, released(release), PRESENT) == []
 
 
-def test_a_released_version_goes_on_from_a_snapshot_of_this_one(release):
+def test_a_released_version_goes_on_from_a_snapshot_of_this_one(release, level):
     state = ClusterState()
-    log = asked_by_clients()
+    log = asked_by_clients(level)
     for kind, index, data in log.frames:
         if kind == COMMAND:
             apply(state, index, pb.Command.FromString(data))
-    after = cluster()
+    after = cluster(level)
     after.frames[0] = (SNAPSHOT, 0, encode_snapshot(state, len(log.frames)))
     after.add(delete_topics=pb.DeleteTopics(topics=[pb.TopicName(name="orders")]))
     assert state.configs
@@ -166,11 +173,11 @@ def test_a_released_version_goes_on_from_a_snapshot_of_this_one(release):
     assert differences(after, released(release), PRESENT) == []
 
 
-def test_the_life_of_a_cluster_is_decided_as_before(release, monkeypatch):
+def test_the_life_of_a_cluster_is_decided_as_before(release, level, monkeypatch):
     log = Commands()
 
     class Recorded(cluster_state_machine.ClusterMachine):
-        LEVEL = 0
+        LEVEL = level
 
         def __init__(self):
             super().__init__()

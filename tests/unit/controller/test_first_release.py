@@ -1,7 +1,7 @@
-"""Commands of the first release are decided as it decided them.
+"""Commands of a released level are decided as its release decided them.
 
 A log holds commands, and is decided again after every restart (controller/rules.py). Each story is
-a random log; its fingerprint was made by the first release, from every refusal and the state at the
+a random log; its fingerprint was made by that release, from every refusal and the state at the
 end. If this test fails, a decision has changed: let it depend on the cluster's rules.
 """
 
@@ -88,8 +88,10 @@ class Story:
     def _note(self, what: object) -> None:
         self._digest.update(repr(what).encode())
 
-    def begin(self) -> None:
-        self.do(take_office=pb.TakeOffice(controller_id=1, cluster_id="c"))
+    def begin(self, level: int = 0) -> None:
+        self.do(
+            take_office=pb.TakeOffice(controller_id=1, cluster_id="c", level_of_new_cluster=level)
+        )
         for broker_id in (1, 2, 3):
             identity = bytes([broker_id] * 16)
             epoch = self.do(
@@ -199,4 +201,20 @@ def test_a_log_of_the_first_release_leads_to_the_same_state(seed: int, fingerpri
         story.step()
     assert story.state.topics
     assert story.state.quotas
+    assert story.fingerprint() == fingerprint
+
+
+@pytest.mark.parametrize(
+    ("seed", "fingerprint"),
+    [
+        (1, "06825eade7b88167"),
+        (2, "c5eec16cd4c0ca3f"),
+        (3, "935f435bd9c2de95"),
+    ],
+)
+def test_a_log_of_level_28_leads_to_the_same_state(seed: int, fingerprint: str) -> None:
+    story = Story(seed)
+    story.begin(28)
+    for _ in range(1_500):
+        story.step()
     assert story.fingerprint() == fingerprint
