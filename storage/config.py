@@ -243,3 +243,10 @@ class StorageSettings:
         minimum=1_024,
     )
     producer_expiration_ms: int = run_time_setting(PRODUCER_ID_EXPIRATION_MS)
+    producer_check_interval_ms: int = setting(
+        "producer.id.expiration.check.interval.ms",
+        600_000,
+        "How often the broker looks for producers that producer.id.expiration.ms lets it forget. "
+        "It looks at most once a second.",
+        minimum=1,
+    )

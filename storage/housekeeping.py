@@ -2,7 +2,7 @@
 
 1. Measure the free space of the directories, and notice files that somebody has removed.
 2. Sync rolled segments, and whole logs if `flush.messages` or `flush.ms` requires it.
-3. Delete segments that retention does not keep, and expire producers that are inactive. Roll active
+3. Delete segments that retention does not keep. Expire producers that are inactive. Roll active
    segments that are old. Take the recovery snapshots that replay_limit.py asks for.
 4. Close files that nobody reads.
 5. Mark directories that failed, and remove files and folders that are out of use.
@@ -58,6 +58,7 @@ RETENTION_INTERVAL_MS = 300_000  # log.retention.check.interval.ms
 ROLL_INTERVAL_MS = 10_000  # for compacted logs; others roll with retention
 COLD_INTERVAL_MS = 60_000  # files of sealed segments that nobody read for this long are closed
 PRODUCER_EXPIRATION_MS = 86_400_000  # producer.id.expiration.ms
+PRODUCER_CHECK_INTERVAL_MS = 600_000  # producer.id.expiration.check.interval.ms
 REWRITE_RETRY_MS = 10_000
 
 
@@ -74,6 +75,7 @@ class Housekeeping:
         *,
         producer_expiration_ms: int,
         retention_interval_ms: int,
+        producer_check_interval_ms: int,
     ) -> None:
         self.counts = WorkCounts()
         self.producer_expiration_ms = producer_expiration_ms
@@ -84,11 +86,15 @@ class Housekeeping:
         self._clock = clock
         self._vfs = vfs
         self._retention_interval_ms = retention_interval_ms
+        self._producer_check_interval_ms = producer_check_interval_ms
         self._flushers = {one: ThreadPoolExecutor(1, "log-flush") for one in directories.all}
         self._writer = ThreadPoolExecutor(1, "checkpoints")
         self._checkpoint_due_ms = clock.now_ms() + CHECKPOINT_INTERVAL_MS
         self._retention_due_ms = dict.fromkeys(
             directories.all, clock.now_ms() + retention_interval_ms
+        )
+        self._producers_due_ms = dict.fromkeys(
+            directories.all, clock.now_ms() + producer_check_interval_ms
         )
         self._roll_due_ms = dict.fromkeys(directories.all, clock.now_ms() + ROLL_INTERVAL_MS)
         self._replayed: dict[LogDirectory, dict[Log, None]] = {one: {} for one in directories.all}
@@ -128,6 +134,9 @@ class Housekeeping:
         if now_ms >= self._retention_due_ms[directory]:
             self._retention_due_ms[directory] = now_ms + self._retention_interval_ms
             await for_each(self._logs_in(directory), self._apply_retention)
+        if now_ms >= self._producers_due_ms[directory]:
+            self._producers_due_ms[directory] = now_ms + self._producer_check_interval_ms
+            await for_each(self._logs_in(directory), self._expire_producers)
         if now_ms >= self._roll_due_ms[directory]:
             self._roll_due_ms[directory] = now_ms + ROLL_INTERVAL_MS
             await for_each([log for log in self._logs_in(directory) if log.config.compacts], _roll)
@@ -230,8 +239,9 @@ class Housekeeping:
     # Retention
 
     async def apply_retention(self) -> None:
-        """Do step 3 in all logs, without waiting for its interval."""
+        """Do step 3 in all logs, without waiting for its intervals."""
         await for_each(self._logs.all(), self._apply_retention)
+        await for_each(self._logs.all(), self._expire_producers)
         for directory in self._directories.all:
             while await self._limit_replay(directory):
                 pass
@@ -239,10 +249,12 @@ class Housekeeping:
 
     def _apply_retention(self, log: Log) -> None:
         if log.usable:
-            timestamp_ms = expiry_timestamp_ms(self._clock)
-            self._delete_old(log, timestamp_ms)
-            log.expire_producers(timestamp_ms, self.producer_expiration_ms)
+            self._delete_old(log, expiry_timestamp_ms(self._clock))
             _roll(log)
+
+    def _expire_producers(self, log: Log) -> None:
+        if log.usable:
+            log.expire_producers(expiry_timestamp_ms(self._clock), self.producer_expiration_ms)
 
     def _delete_old(self, log: Log, timestamp_ms: int) -> None:
         before, hold = log.size_bytes, self._logs.hold(log)

@@ -39,6 +39,7 @@ from storage.directory import LogDirectory, StopState
 from storage.errors import DISK_FULL, DiskFull, NewerFormat, NoFolder, OutOfDescriptors, is_shortage
 from storage.folders import DivergedFolders, Folders
 from storage.housekeeping import (
+    PRODUCER_CHECK_INTERVAL_MS,
     PRODUCER_EXPIRATION_MS,
     RETENTION_INTERVAL_MS,
     Housekeeping,
@@ -75,6 +76,7 @@ class LogManager:
         vfs: Vfs,
         producer_expiration_ms: int = PRODUCER_EXPIRATION_MS,
         retention_interval_ms: int = RETENTION_INTERVAL_MS,
+        producer_check_interval_ms: int = PRODUCER_CHECK_INTERVAL_MS,
     ) -> None:
         self.directories = directories.all
         self.checkpoints = directories.checkpoints
@@ -98,6 +100,7 @@ class LogManager:
             vfs,
             producer_expiration_ms=producer_expiration_ms,
             retention_interval_ms=retention_interval_ms,
+            producer_check_interval_ms=producer_check_interval_ms,
         )
         self.moving = MovingLogs(self.directories, self._folders, self.checkpoints, clock, vfs)
         # Set by the loop, taken by whoever opens the log: one dictionary operation each.
@@ -133,6 +136,7 @@ class LogManager:
         checkpoints: Checkpoints | None = None,
         producer_expiration_ms: int = PRODUCER_EXPIRATION_MS,
         retention_interval_ms: int = RETENTION_INTERVAL_MS,
+        producer_check_interval_ms: int = PRODUCER_CHECK_INTERVAL_MS,
         min_free_bytes: int = 0,
     ) -> LogManager:
         """Take the log directories `paths`; without `checkpoints`, LMDB in the first usable one.
@@ -150,7 +154,14 @@ class LogManager:
             checkpoints=checkpoints,
             min_free_bytes=min_free_bytes,
         )
-        return cls(directories, clock, vfs, producer_expiration_ms, retention_interval_ms)
+        return cls(
+            directories,
+            clock,
+            vfs,
+            producer_expiration_ms,
+            retention_interval_ms,
+            producer_check_interval_ms,
+        )
 
     def mark_running(self, broker_epoch: int) -> None:
         """Note durably that from now on the directories may hold unsynced data. Blocks."""

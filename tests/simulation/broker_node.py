@@ -206,6 +206,7 @@ class BrokerNode:
             vfs=self.disk,
             checkpoints=Checkpoints(self.disk.store),
             retention_interval_ms=self.retention_interval_ms,
+            producer_check_interval_ms=self.retention_interval_ms,
         )
 
     async def _serve(self, group: asyncio.TaskGroup, logs: LogManager) -> None:

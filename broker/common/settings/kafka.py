@@ -36,7 +36,7 @@ _NOT_NEEDED: Final = {
     r"num\.(network|io|recovery|replica)\..*|background\.threads|.*\.threads": _TUNING,
     r"socket\.(send|receive|listen|connection)\..*|replica\.(fetch|socket)\..*": _TUNING,
     r"queued\.max\.requests|.*\.purgatory\..*|.*\.checkpoint\.interval\.ms": _TUNING,
-    r"log\.cleaner\.io\..*|.*\.load\.buffer\.size|transaction\..*\.cleanup\.interval\.ms": _TUNING,
+    r"log\.cleaner\.io\..*|.*\.load\.buffer\.size": _TUNING,
     r"(offsets\.topic|transaction\.state\.log)\.(segment\.bytes|compression\.codec)": _TUNING,
     r"(request|offsets\.commit|controller\.socket)\.timeout\.ms": _TUNING,
     r"controlled\.shutdown\.(enable|max\.retries|retry\..*)": "a stopping broker always hands over",

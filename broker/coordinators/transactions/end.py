@@ -136,7 +136,7 @@ def _prepare(
 
 
 def complete(stored: StoredTransaction, timestamp_ms: int) -> StoredTransaction:
-    """The transaction after all its markers are committed."""
+    """The transaction after all its markers are committed. As in Kafka, it keeps its start time."""
     identity = identity_after(stored)
     is_rotated = identity.producer_id != stored.producer_id
     return replace(
@@ -151,6 +151,5 @@ def complete(stored: StoredTransaction, timestamp_ms: int) -> StoredTransaction:
             else TransactionState.COMPLETE_ABORT
         ),
         partitions=frozenset(),
-        start_timestamp_ms=-1,
         update_timestamp_ms=timestamp_ms,
     )

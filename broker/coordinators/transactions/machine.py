@@ -277,7 +277,9 @@ class TransactionMachine:
 
     def _schedule(self, name: str, stored: StoredTransaction, moment: Moment) -> None:
         if stored.state is TransactionState.ONGOING:
-            self._deadlines.wake_by(name, moment.now_ms + self._left_ms(name, stored, moment))
+            due_ms = moment.now_ms + self._left_ms(name, stored, moment)
+            # Rounded up to the next multiple of the interval.
+            self._deadlines.wake_by(name, due_ms + -due_ms % self._settings.abort_interval_ms)
 
     def _left_ms(self, name: str, stored: StoredTransaction, moment: Moment) -> int:
         """The time until the timeout. The monotonic clock counts too, because a clock that was

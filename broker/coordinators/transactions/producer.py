@@ -103,6 +103,7 @@ def _start(
         next_producer_id=NO_PRODUCER_ID if request.expected is None else identity.producer_id,
         timeout_ms=request.timeout_ms,
         state=TransactionState.EMPTY,
+        start_timestamp_ms=-1,
         update_timestamp_ms=turn.moment.timestamp_ms,
     )
     turn.append(Record(request.transactional_id, started))

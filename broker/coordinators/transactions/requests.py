@@ -69,7 +69,7 @@ class TransactionListing:
     producer_id: int
     state: str
     duration_ms: int
-    """Time since the transaction began; 0 if there is none."""
+    """Time since the last transaction began, even if it has ended; 0 if there is none."""
 
 
 def fenced_code(code: ErrorCode, *, is_new: bool) -> ErrorCode:

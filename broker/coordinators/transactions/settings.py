@@ -27,8 +27,21 @@ class TransactionSettings:
         minimum=1,
         maximum=INT_MAX,
     )
-    cleanup_interval_ms: int = 3_600_000
-    """transaction.remove.expired.transaction.cleanup.interval.ms."""
+    cleanup_interval_ms: int = setting(
+        "transaction.remove.expired.transaction.cleanup.interval.ms",
+        3_600_000,
+        "How often the broker looks for transactional ids that have expired.",
+        minimum=1,
+        maximum=INT_MAX,
+    )
+    abort_interval_ms: int = setting(
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        1,
+        "How often the broker aborts the transactions that have timed out. Kafka waits 10 s. "
+        "Ottla keeps a timer for each transaction, so a short interval costs nothing.",
+        minimum=1,
+        maximum=INT_MAX,
+    )
     topic_num_partitions: int = setting(
         "transaction.state.log.num.partitions",
         50,

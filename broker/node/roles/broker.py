@@ -68,6 +68,7 @@ class BrokerRole:
                 vfs=self._parts.vfs,
                 producer_expiration_ms=settings.storage.producer_expiration_ms,
                 retention_interval_ms=settings.storage.retention_interval_ms,
+                producer_check_interval_ms=settings.storage.producer_check_interval_ms,
                 min_free_bytes=settings.storage.min_free_bytes,
             )
 

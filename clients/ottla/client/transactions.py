@@ -43,6 +43,7 @@ STATES = (
     "Dead",
 )
 """The states of a transactional id, with Kafka's names."""
+_NOT_OPEN = frozenset({"Empty", "CompleteCommit", "CompleteAbort", "Dead"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +109,8 @@ def list_transactions(
             )
             check_code(response.error_code, f"the transactions of broker {broker_id}")
             for one in response.transaction_states:
+                if duration_ms >= 0 and one.transaction_state in _NOT_OPEN:
+                    continue  # the broker compares only the start time
                 found[one.transactional_id] = TransactionListing(
                     one.transactional_id, broker_id, one.producer_id, one.transaction_state
                 )
@@ -129,7 +132,7 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
         )
         one = response.transaction_states[0]
         link.check(one.error_code)
-        started = one.transaction_start_time_ms
+        started = -1 if one.transaction_state in _NOT_OPEN else one.transaction_start_time_ms
         return TransactionDescription(
             transactional_id,
             link.node_id,

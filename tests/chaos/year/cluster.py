@@ -46,6 +46,7 @@ SETTINGS: dict[str, SettingValue] = {
     # These periods are in real time.
     "log.cleaner.backoff.ms": 1_000,
     "log.retention.check.interval.ms": 1_000,
+    "producer.id.expiration.check.interval.ms": 1_000,
     "log.segment.delete.delay.ms": 1_000,
     "ottla.archive.lag.max.ms": 6_000,
     "ottla.backup.retention.ms": POINT_SECONDS * 1_000,

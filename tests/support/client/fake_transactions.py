@@ -233,13 +233,12 @@ class FakeTransactions:
                 code = ErrorCode.TRANSACTIONAL_ID_NOT_FOUND
                 states.append(m.TransactionState(error_code=code, transactional_id=name))
                 continue
-            is_open = one.state == "Ongoing"
             states.append(
                 m.TransactionState(
                     transactional_id=name,
                     transaction_state=one.state,
                     transaction_timeout_ms=60_000,
-                    transaction_start_time_ms=1_700_000_000_000 if is_open else -1,
+                    transaction_start_time_ms=1_700_000_000_000,
                     producer_id=one.producer_id,
                     producer_epoch=one.producer_epoch,
                     topics=[m.TopicData(topic, [index]) for topic, index in one.partitions],

@@ -30,8 +30,8 @@ NAME = "tx"
 class TransactionDriver:
     """Responses are results, or the ErrorCode of a refusal."""
 
-    def __init__(self) -> None:
-        self.settings = TransactionSettings()
+    def __init__(self, settings: TransactionSettings | None = None) -> None:
+        self.settings = settings or TransactionSettings()
         self.clock = ManualClock(now_ms=1_000)
         self.records: list[tuple[bytes, bytes | None]] = []
         self.machine = TransactionMachine(self.settings)

@@ -7,6 +7,7 @@ import pytest
 from storage import housekeeping, producers, recovery
 from storage.config import LogConfig
 from storage.housekeeping import (
+    PRODUCER_CHECK_INTERVAL_MS,
     PRODUCER_EXPIRATION_MS,
     RETENTION_INTERVAL_MS,
     ROLL_INTERVAL_MS,
@@ -84,7 +85,9 @@ def test_a_producer_ages_while_its_broker_is_down():
     send(disk, disk.open(), batch(producer_id=1, sequence=0))
     disk.clock.advance(PRODUCER_EXPIRATION_MS)
     log = disk.process_crash()
-    pass_time(disk, RETENTION_INTERVAL_MS)
+    pass_time(disk, PRODUCER_CHECK_INTERVAL_MS - 1)
+    assert len(log.producers) == 1
+    pass_time(disk, 1)
     assert not len(log.producers)
 
 
@@ -93,7 +96,7 @@ def test_a_retry_with_old_timestamps_is_still_a_duplicate_after_a_crash():
     disk.clock.advance(3 * PRODUCER_EXPIRATION_MS)
     send(disk, disk.open(), batch(producer_id=1, sequence=0))
     log = disk.process_crash()
-    pass_time(disk, RETENTION_INTERVAL_MS)
+    pass_time(disk, PRODUCER_CHECK_INTERVAL_MS)
     assert send(disk, log, batch(producer_id=1, sequence=0)).duplicate
 
 

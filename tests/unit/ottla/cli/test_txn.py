@@ -61,6 +61,7 @@ def test_list_and_describe(ottla: CommandLine, producer: TransactionalProducer) 
     shown = ottla("txn", "describe", "live", "--json").json
     assert (shown["state"], shown["start_timestamp_ms"]) == ("CompleteCommit", None)
     assert shown["partitions"] == []
+    assert ottla("txn", "list", "--longer-than", "1.5", "--json").json == []
     done = ottla("txn", "describe", "nobody")
     assert done.code == 1
     assert "transactional id 'nobody' is not known" in done.errors

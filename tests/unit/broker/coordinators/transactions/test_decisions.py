@@ -6,6 +6,7 @@ import pytest
 
 from broker.coordinators.transactions.records import EPOCH_GIVEN_MAX, StoredTransaction
 from broker.coordinators.transactions.requests import NeedsProducerId, ProducerIdentity
+from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState as State
 from ottla.core.errors import ErrorCode
 from tests.support.coordinators.transaction_driver import TransactionDriver
@@ -139,6 +140,28 @@ def test_a_transaction_that_is_open_too_long_is_aborted_and_fenced() -> None:
     assert driver.stored.state is State.ONGOING
     driver.advance(1)
     assert (driver.stored.state, driver.stored.producer_epoch) == (State.PREPARE_ABORT, 1)
+
+
+def test_a_transaction_that_timed_out_is_aborted_at_the_end_of_the_interval() -> None:
+    driver = TransactionDriver(TransactionSettings(abort_interval_ms=10_000))
+    driver.init(fresh=100, timeout_ms=1_000)
+    driver.add(ProducerIdentity(100, 0), A)
+    driver.advance(10_000 - driver.clock.now_ms() - 1)
+    assert driver.stored.state is State.ONGOING
+    driver.advance(1)
+    assert driver.stored.state is State.PREPARE_ABORT
+
+
+def test_a_completed_transaction_keeps_its_start_time_until_the_next_begins() -> None:
+    driver, first = started()
+    driver.add(first, A)
+    start_ms = driver.clock.timestamp_ms()
+    driver.advance(500)
+    driver.end(first, commit=True)
+    driver.complete()
+    assert driver.stored.start_timestamp_ms == start_ms
+    driver.add(first, A)
+    assert driver.stored.start_timestamp_ms == start_ms + 500
 
 
 def test_the_time_out_counts_from_the_start_also_for_the_next_coordinator() -> None:
