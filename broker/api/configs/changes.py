@@ -3,7 +3,7 @@
 Each resource has its own result. Either all of its changes are applied, or none. The controller
 validates the changes, since it alone sees concurrent requests in order. This module makes the
 checks that need no state. It also enforces the limits of group settings, which are settings of this
-broker (group_bounds.py).
+broker (group_bounds.py). The levels of loggers are not metadata, and change only in this process.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
-from broker.api.configs.resources import GROUP_TYPE, check_name, kind_of
+from broker.api.configs.loggers import alter_loggers
+from broker.api.configs.resources import BROKER_LOGGER_TYPE, GROUP_TYPE, check_name, kind_of
 from broker.api.configs.tiering import Broker, check_tiering
 from broker.control.commands import ask
 from controller.bounds import check_count
@@ -83,18 +84,26 @@ async def alter(
                 raise changes
             kind = kind_of(resource.resource_type)
             _check(bounds, resource, changes)
+            name = resource.resource_name
             if kind == TOPIC:
                 changed = {change.key: change.value for change in changes}
-                check_tiering(broker, resource.resource_name, changed, replace_all=replace_all)
-            change = controller.configs.alter(
-                kind,
-                resource.resource_name,
-                changes,
-                replace_all=replace_all,
-                validate_only=validate_only,
-                timeout_ms=ALTER_MS,
-            )
-            await ask(change, ALTER_MS)
+                check_tiering(broker, name, changed, replace_all=replace_all)
+            if resource.resource_type != BROKER_LOGGER_TYPE:
+                change = controller.configs.alter(
+                    kind,
+                    name,
+                    changes,
+                    replace_all=replace_all,
+                    validate_only=validate_only,
+                    timeout_ms=ALTER_MS,
+                )
+                await ask(change, ALTER_MS)
+            elif replace_all:
+                raise ProtocolError(
+                    ErrorCode.INVALID_REQUEST, "only IncrementalAlterConfigs changes loggers"
+                )
+            else:
+                alter_loggers(broker.node_id, name, changes, validate_only=validate_only)
         except ProtocolError as error:
             outcomes.append(Outcome(resource, error.code, error.message))
         else:

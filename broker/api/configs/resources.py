@@ -2,7 +2,7 @@
 
 A request identifies a resource by its type and name. The name of a broker is its id, and an empty
 name means all brokers. A group can have settings before it exists. For client metrics (KIP-714),
-the name is that of the subscription.
+the name is that of the subscription. The loggers of a broker have its id as their name.
 """
 
 from __future__ import annotations
@@ -19,12 +19,14 @@ from ottla.core.identifiers import topic_name_fault
 
 TOPIC_TYPE: Final = 2
 BROKER_TYPE: Final = 4
+BROKER_LOGGER_TYPE: Final = 8
 CLIENT_METRICS_TYPE: Final = 16
 GROUP_TYPE: Final = 32
 
 KINDS: Final = {
     TOPIC_TYPE: TOPIC,
     BROKER_TYPE: BROKER,
+    BROKER_LOGGER_TYPE: "broker-logger",
     CLIENT_METRICS_TYPE: CLIENT_METRICS,
     GROUP_TYPE: GROUP,
 }
@@ -50,7 +52,7 @@ def access_to_configs(operation: Operation) -> tuple[Access, ...]:
         for resource, whose in (
             (ResourceType.TOPIC, "topics"),
             (ResourceType.GROUP, "groups"),
-            (ResourceType.CLUSTER, "brokers, and subscriptions to client metrics"),
+            (ResourceType.CLUSTER, "brokers, their loggers, and subscriptions to client metrics"),
         )
     )
 
@@ -60,7 +62,7 @@ def check_access(
 ) -> None:
     """Raise TOPIC_, GROUP_ or CLUSTER_AUTHORIZATION_FAILED if the client lacks the right.
 
-    Brokers and subscriptions are protected as parts of the cluster.
+    Brokers, loggers and subscriptions are protected as parts of the cluster.
     """
     protected = {TOPIC_TYPE: ResourceType.TOPIC, GROUP_TYPE: ResourceType.GROUP}.get(resource_type)
     if protected is None:

@@ -1,5 +1,5 @@
 """DescribeConfigs (key 32), versions 1–4: the settings of topics, groups, subscriptions to
-client metrics, and this broker.
+client metrics, this broker and its loggers.
 
     1   where a value comes from, and its synonyms (KIP-226)
     3   types and documentation
@@ -31,7 +31,9 @@ from broker.api.configs.entries import (
     of_problems,
     of_report,
 )
+from broker.api.configs.loggers import describe_loggers
 from broker.api.configs.resources import (
+    BROKER_LOGGER_TYPE,
     GROUP_TYPE,
     access_to_configs,
     check_access,
@@ -275,6 +277,8 @@ def _describe(
     check_name(resource.resource_type, name)
     names = resource.configuration_keys or None  # an empty list means all, like null
     check_count(names or (), "settings")
+    if resource.resource_type == BROKER_LOGGER_TYPE:
+        return describe_loggers(services.node_id, name, names)
     if kind == "broker":
         if name == ALL_BROKERS:
             return view.of_all_brokers(names)

@@ -3,24 +3,24 @@
     0   only client metrics (ListClientMetricsResources, KIP-714)
     1   any types; an empty list means all types (KIP-1142)
 
-The response has all topics and brokers. Groups and subscriptions to client metrics are included
-only if they have settings of their own.
+The response has all topics, all brokers, and the loggers of each broker. Groups and subscriptions
+to client metrics are included only if they have settings of their own.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from broker.api.configs.resources import (
+    BROKER_LOGGER_TYPE,
     BROKER_TYPE,
     CLIENT_METRICS_TYPE,
-    GROUP_TYPE,
+    KINDS,
     TOPIC_TYPE,
 )
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from controller.state import CLIENT_METRICS, GROUP
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced_sorted
 from ottla.protocol.api import ApiKey
@@ -32,11 +32,6 @@ from ottla.protocol.messages.list_config_resources_response import (
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from controller.state import ClusterState
-
-_BROKER_LOGGER_TYPE: Final = 8
-_ALL: Final = (TOPIC_TYPE, BROKER_TYPE, CLIENT_METRICS_TYPE, GROUP_TYPE)
-_KNOWN: Final = frozenset({*_ALL, _BROKER_LOGGER_TYPE})
 
 
 def handle(
@@ -45,9 +40,9 @@ def handle(
     if context.api_version == 0:
         wanted: Sequence[int] = (CLIENT_METRICS_TYPE,)
     else:
-        wanted = list(dict.fromkeys(request.resource_types)) or _ALL
+        wanted = list(dict.fromkeys(request.resource_types)) or list(KINDS)
     for number in wanted:
-        if number not in _KNOWN:
+        if number not in KINDS:
             raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, f"resource type {number} is unknown")
     return ListConfigResourcesResponse(
         config_resources=[
@@ -58,20 +53,11 @@ def handle(
 
 def _names(services: BrokerServices, resource_type: int) -> Iterable[str]:
     state = services.metadata.state
-    match resource_type:
-        case 2:
-            return paced_sorted(state.topic_ids)
-        case 4:
-            return [str(broker_id) for broker_id in sorted(state.brokers)]
-        case 16:
-            return _configured(state, CLIENT_METRICS)
-        case 32:
-            return _configured(state, GROUP)
-    return []  # loggers cannot be set
-
-
-def _configured(state: ClusterState, wanted: str) -> Iterable[str]:
-    return paced_sorted(name for kind, name in state.configs if kind == wanted)
+    if resource_type == TOPIC_TYPE:
+        return paced_sorted(state.topic_ids)
+    if resource_type in (BROKER_TYPE, BROKER_LOGGER_TYPE):
+        return [str(broker_id) for broker_id in sorted(state.brokers)]
+    return paced_sorted(name for kind, name in state.configs if kind == KINDS[resource_type])
 
 
 HANDLER = HandlerSpec(

@@ -105,7 +105,6 @@ class Dispatcher:
         self._intercepted: dict[int, Row] = {}  # the original rows
         self._fetch_row: Row | None = None
         self._tail_fetches = TailFetches(services, self._finish_fetch)
-        self._logs_requests = logger.isEnabledFor(logging.DEBUG)
         self.errors = services.errors
         self._authorizer = None if services.authorizer.allows_all else services.authorizer
         self.unexpected_errors = 0
@@ -191,11 +190,12 @@ class Dispatcher:
             return _refuse(session, row, version, correlation_id, frame[body:end])
         if row.flexible_request[version]:
             body = body + 1 if body < end and frame[body] == 0 else _skip_tags(frame, body, end)
+        logs_requests = logger.isEnabledFor(logging.DEBUG)  # the level can change at run time
         if (
             spec is produce.HANDLER  # and not a wrapper of it
             and is_for_wire
             and version in VERSIONS
-            and not self._logs_requests
+            and not logs_requests
             and (self._quotas is None or not self._quotas.kinds)
         ):
             single = SingleBatch(session, row, version, correlation_id, None, None)
@@ -214,7 +214,7 @@ class Dispatcher:
             and not is_queued  # its copy of the records would wait, uncounted
             and version in wire.VERSIONS
             and end - body <= REQUEST_BYTES_MAX
-            and not self._logs_requests
+            and not logs_requests
             and (self._audit is None or not self._audit.notes_reads(session))
         ):
             tail = TailFetch(session, row, version, correlation_id, None, None)
@@ -227,7 +227,7 @@ class Dispatcher:
                 return tail
         context = RequestContext(spec.api_key, version, correlation_id, session.client_id, session)
         exchange = Exchange(session, row, version, correlation_id, None, None)
-        if self._logs_requests:
+        if logs_requests:
             logger.debug(
                 "%s version %d of %s, user %r, %d bytes",
                 spec.api_key.name,

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from typing import Any, cast
 
 import pytest
@@ -20,7 +21,7 @@ from tests.support.broker.deciding_controller import DecidingController
 from tests.support.broker.fake_broker import FakeBroker
 from tests.support.broker.node_settings import node_settings
 
-TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
+TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 SET, DELETE, APPEND = 0, 1, 2
 Change = tuple[str, int, str | None]
 
@@ -167,6 +168,15 @@ def listed(fake_broker: FakeBroker, types: list[int], version: int = 1) -> list[
     return [(r.resource_type, r.resource_name) for r in reply.config_resources]
 
 
+def test_the_level_of_a_logger_changes_without_the_controller(fake_broker: FakeBroker) -> None:
+    logger = logging.getLogger("broker.replication")
+    set_level: Change = ("kafka.server.ReplicaManager", SET, "ERROR")
+    assert incremental(fake_broker, (LOGGER, "1", [set_level])) == [("1", 0)]
+    assert logger.level == logging.ERROR
+    assert incremental(fake_broker, (LOGGER, "1", [(logger.name, DELETE, None)])) == [("1", 0)]
+    assert logger.level == logging.NOTSET
+
+
 def test_resources_are_listed_by_type(fake_broker: FakeBroker) -> None:
     fake_broker.add_topic("b")
     fake_broker.add_topic("a")
@@ -175,7 +185,8 @@ def test_resources_are_listed_by_type(fake_broker: FakeBroker) -> None:
     assert listed(fake_broker, [TOPIC, TOPIC]) == [(TOPIC, "a"), (TOPIC, "b")]
     fake_broker.state.configs["client-metrics", "s"] = {"metrics": "*"}
     assert listed(fake_broker, [GROUP, CLIENT_METRICS]) == [(GROUP, "g"), (CLIENT_METRICS, "s")]
-    assert {kind for kind, _ in listed(fake_broker, [])} == {TOPIC, BROKER, CLIENT_METRICS, GROUP}
+    kinds = {kind for kind, _ in listed(fake_broker, [])}
+    assert kinds == {TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP}
     assert listed(fake_broker, [], version=0) == [(CLIENT_METRICS, "s")]
     with pytest.raises(ProtocolError) as raised:
         listed(fake_broker, [99])

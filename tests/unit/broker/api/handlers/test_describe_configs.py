@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from broker.api.configs.loggers import LEVELS
 from broker.api.handlers import describe_configs
 from broker.server.settings import NodeSettings
 from controller.generated import control_pb2
@@ -294,7 +295,13 @@ def test_a_subscription_to_client_metrics(fake_broker: FakeBroker) -> None:
     assert call(fake_broker, CLIENT_METRICS, "").error_code == ErrorCode.INVALID_REQUEST
 
 
-@pytest.mark.parametrize("resource_type", [0, 8, 99])
+def test_a_logger_reports_its_level_without_synonyms(fake_broker: FakeBroker) -> None:
+    (config,) = call(fake_broker, 8, "1", ["kafka.cluster.Replica", "no.such"]).configs
+    assert config.value in LEVELS
+    assert (config.config_source, config.read_only, config.synonyms) == (6, False, [])
+
+
+@pytest.mark.parametrize("resource_type", [0, 99])
 def test_other_resources_have_no_settings(fake_broker: FakeBroker, resource_type: int) -> None:
     result = call(fake_broker, resource_type, "x")
     assert result.error_code == ErrorCode.INVALID_REQUEST

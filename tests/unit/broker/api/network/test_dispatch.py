@@ -177,8 +177,8 @@ def test_what_is_logged_of_a_request_names_it_and_tells_nothing_of_its_content(
 ) -> None:
     handler = Heartbeats(error=RuntimeError("boom"))
     body = HeartbeatRequest(group_id="g", member_id="what the client sent").encode(4)
-    with caplog.at_level(logging.DEBUG):
-        dispatcher = Dispatcher([HandlerSpec(ApiKey.HEARTBEAT, 0, 4, handler, access=())], SERVICES)
+    dispatcher = Dispatcher([HandlerSpec(ApiKey.HEARTBEAT, 0, 4, handler, access=())], SERVICES)
+    with caplog.at_level(logging.DEBUG):  # as if the level changed at run time
         serve(dispatcher, request(ApiKey.HEARTBEAT, 4, body, flexible=True))
     seen, failed = caplog.records
     assert seen.getMessage().startswith("HEARTBEAT version 4 of connection c-1 (PLAINTEXT, client")

@@ -1,0 +1,148 @@
+"""The levels of this node's loggers, as settings of the resource BROKER_LOGGER (KIP-412).
+
+Python's loggers are the only state, so a level lasts until the process ends. A logger has the name
+of its package or module, and without a level of its own it has that of its parent:
+
+    root  →  kafka  →  broker, controller, storage  →  broker.replication, …
+
+`kafka` is the parent of all of Ottla's loggers, as it is in Kafka. Some other names of Kafka are
+aliases of the logger that reports the same events here.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.config_spec import ConfigType, shown
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.protocol.messages.describe_configs_response import DescribeConfigsResourceResult
+
+logger = logging.getLogger(__name__)
+
+ROOT: Final = "root"
+KAFKA: Final = "kafka"
+PACKAGES: Final = ("broker", "controller", "storage")
+ALIASES: Final[Mapping[str, str]] = {
+    "kafka.cluster.Replica": "broker.replication.leader",
+    "kafka.controller": "controller",
+    "kafka.coordinator": "broker.coordinators",
+    "kafka.coordinator.transaction": "broker.coordinators.transactions",
+    "kafka.log": "storage",
+    "kafka.log.LogCleaner": "storage.compaction",
+    "kafka.network.SocketServer": "broker.api.network",
+    "kafka.request.logger": "broker.api.network.dispatch",
+    "kafka.server.ControllerServer": "controller",
+    "kafka.server.KafkaRequestHandler": "broker.api.network.dispatch",
+    "kafka.server.ReplicaFetcherThread": "broker.replication.follower",
+    "kafka.server.ReplicaManager": "broker.replication",
+    "org.apache.kafka.controller": "controller",
+    "org.apache.kafka.raft": "controller.quorum",
+    "org.apache.kafka.storage.internals.log.LogCleaner": "storage.compaction",
+}
+LEVELS: Final[Mapping[str, int]] = {
+    "FATAL": logging.CRITICAL,
+    "ERROR": logging.ERROR,
+    "WARN": logging.WARNING,
+    "INFO": logging.INFO,
+    "DEBUG": logging.DEBUG,
+    "TRACE": 5,
+}
+"""Kafka's levels, the highest first. Ottla logs nothing below DEBUG."""
+_FROM_LOGGER: Final = 6  # ConfigEntry's source DYNAMIC_BROKER_LOGGER_CONFIG
+
+
+def describe_loggers(
+    node_id: int, resource_name: str, names: Iterable[str] | None
+) -> list[DescribeConfigsResourceResult]:
+    """The level that applies to each logger, or to those of `names` that exist."""
+    _check_node(node_id, resource_name)
+    loggers = _loggers()
+    return [
+        DescribeConfigsResourceResult(
+            name=name,
+            value=_level_name(loggers[name].getEffectiveLevel()),
+            config_source=_FROM_LOGGER,
+            config_type=ConfigType.STRING.value,
+        )
+        for name in sorted(loggers.keys() if names is None else loggers.keys() & names)
+    ]
+
+
+def alter_loggers(
+    node_id: int, resource_name: str, changes: Sequence[ConfigChange], *, validate_only: bool
+) -> None:
+    """Apply all changes, or none. A logger whose level is deleted follows its parent again.
+
+    INVALID_CONFIG: an unknown logger or level. INVALID_REQUEST: another node, an operation for
+    lists, or the deletion of the root's level.
+    """
+    _check_node(node_id, resource_name)
+    loggers = _loggers()
+    levels = {change.key: _wanted_level(change, loggers) for change in changes}
+    if validate_only:
+        return
+    for name, level in levels.items():
+        # First, because the new level may silence this line.
+        logger.warning(
+            "the level of logger %s is now %s",
+            name,
+            "that of its parent" if level == logging.NOTSET else _level_name(level),
+        )
+        loggers[name].setLevel(level)
+
+
+def _loggers() -> dict[str, logging.Logger]:
+    """The loggers by name. That of a module appears when the node first uses the module."""
+    names = {
+        name: name
+        for name in [*logging.root.manager.loggerDict, *PACKAGES]
+        if name.partition(".")[0] in PACKAGES
+    }
+    names |= {KAFKA: KAFKA, **ALIASES}
+    found = {name: logging.getLogger(target) for name, target in names.items()}
+    for package in PACKAGES:
+        found[package].parent = found[KAFKA]
+    return {ROOT: logging.getLogger(), **found}
+
+
+def _level_name(level: int) -> str:
+    return next((name for name, number in LEVELS.items() if number <= level), "TRACE")
+
+
+def _check_node(node_id: int, resource_name: str) -> None:
+    if resource_name != str(node_id):
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST,
+            f"this is broker {node_id}, and the request names the loggers of "
+            f"'{shown(resource_name)}'; name one broker, and send the request to that broker",
+        )
+
+
+def _wanted_level(change: ConfigChange, loggers: Mapping[str, logging.Logger]) -> int:
+    if change.operation not in (ConfigOperation.SET, ConfigOperation.DELETE):
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST,
+            f"{change.operation.name} operation is not allowed for loggers; use SET or DELETE",
+        )
+    if change.key not in loggers:
+        raise ProtocolError(
+            ErrorCode.INVALID_CONFIG,
+            f"Logger {shown(change.key)} does not exist! Describe the broker's loggers to see "
+            "their names",
+        )
+    if change.operation is ConfigOperation.DELETE:
+        if change.key == ROOT:
+            raise ProtocolError(
+                ErrorCode.INVALID_REQUEST, "the root logger needs a level; set another one"
+            )
+        return logging.NOTSET
+    if change.value not in LEVELS:
+        raise ProtocolError(
+            ErrorCode.INVALID_CONFIG,
+            f"Cannot set the log level of {change.key} to {shown(change.value or '')}; use one of "
+            f"{', '.join(LEVELS)}",
+        )
+    return LEVELS[change.value]
