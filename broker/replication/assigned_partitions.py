@@ -107,6 +107,8 @@ class AssignedPartitions:
         self._is_behind = asyncio.Event()
         self._is_settled = asyncio.Event()
         self._is_settled.set()
+        self._has_progressed = asyncio.Event()
+        """Wakes its waiters whenever a log has opened or metadata was applied."""
         self._is_noting = False
         """True while `on_delta` is in progress."""
         self._log_configs: dict[Uuid, LogConfig] = {}
@@ -336,6 +338,7 @@ class AssignedPartitions:
             return
         self._apply_partition(self._add(topic, index, log), topic.partitions[index])
         self._replicas_changed.set()
+        self._note_progress()
 
     def let_go(self, key: PartitionKey) -> None:
         partition = self.partitions.pop(key, None)
@@ -373,6 +376,7 @@ class AssignedPartitions:
         return partition
 
     def _note_opened(self) -> None:
+        self._note_progress()
         us = self._brokers.get(self._settings.node_id)
         registered = us is not None and us.broker_epoch == self._controller.broker_epoch
         is_behind = self._is_noting or self._is_behind.is_set()
@@ -383,9 +387,28 @@ class AssignedPartitions:
         if registered:
             self.opened.set()
 
-    def is_about_to_lead(self, info: PartitionMetadata) -> bool:
-        """Whether `until_open` can make this broker the leader of a partition that it lacks."""
-        return info.leader_id == self._settings.node_id and not self._is_settled.is_set()
+    def is_opening_to_lead(self, key: PartitionKey) -> bool:
+        """Whether the metadata names this broker as leader, and the log has yet to open.
+
+        A log that must first be restored does not count, and neither does a missing one.
+        """
+        info = self._metadata.state.partition(*key)
+        if info is None or info.leader_id != self._settings.node_id:
+            return False
+        return not (
+            key in self.partitions
+            or key in self.replica_logs.unseeded
+            or key in self.replica_logs.failed
+            or key in self.missing_logs.missing
+        )
+
+    async def while_opening_to_lead(self, key: PartitionKey) -> None:
+        while self.is_opening_to_lead(key):
+            await self._has_progressed.wait()
+
+    def _note_progress(self) -> None:
+        self._has_progressed.set()
+        self._has_progressed.clear()
 
     async def until_open(self) -> None:
         """Wait until all assigned logs are open, for OPEN_WAIT_MS_MAX at most."""

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Protocol
 
 from broker.replication.state.progress import PartitionView
 from controller.state import PartitionMetadata
-from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
@@ -21,10 +20,6 @@ if TYPE_CHECKING:
 
 Offsets = tuple[int, int, int]
 """The high watermark, the last stable offset and the log start offset."""
-
-
-class LogNotOpen(ProtocolError):
-    """NOT_LEADER_OR_FOLLOWER from a leader that is still opening the partition's log."""
 
 
 @dataclass(frozen=True, slots=True)

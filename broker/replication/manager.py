@@ -25,7 +25,6 @@ from broker.replication.interfaces import (
     IsrController,
     IsrProposal,
     LeadershipChange,
-    LogNotOpen,
     RemoteTier,
     view_of,
 )
@@ -215,6 +214,14 @@ class ReplicaManager:
     async def until_open(self) -> None:
         """Wait up to a second for the logs of new partitions to open."""
         await self._assigned.until_open()
+
+    def is_opening_to_lead(self, topic_id: Uuid, index: int) -> bool:
+        """Whether this broker is the partition's leader, and has yet to open the log."""
+        return self._assigned.is_opening_to_lead((topic_id, index))
+
+    async def while_opening_to_lead(self, topic_id: Uuid, index: int) -> None:
+        """Wait until `is_opening_to_lead` is false. The caller must bound the wait."""
+        await self._assigned.while_opening_to_lead((topic_id, index))
 
     def partition(self, topic: str, index: int) -> Partition:
         """Return the local replica. Raises UNKNOWN_TOPIC_OR_PARTITION or NOT_LEADER_OR_FOLLOWER."""
@@ -495,8 +502,6 @@ class ReplicaManager:
         start_in(self._group, work)
 
     def _absent(self, topic: TopicMetadata, index: int) -> ProtocolError:
-        if not 0 <= index < len(topic.partitions):
-            return ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        if self._assigned.is_about_to_lead(topic.partitions[index]):
-            return LogNotOpen(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        return ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        if 0 <= index < len(topic.partitions):
+            return ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)

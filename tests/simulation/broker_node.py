@@ -253,6 +253,7 @@ class BrokerNode:
         self._services: Any = SimpleNamespace(
             replicas=replicas,
             metadata=cache,
+            controller=client,
             clock=process,
             settings=SimpleNamespace(fetching=FetchSettings(bytes_max=1 << 20)),
             errors=ErrorCounts(),

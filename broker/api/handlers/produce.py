@@ -20,8 +20,7 @@ for it. The response waits until every batch is written (acks=1) or below the hi
 (acks=-1), but at most `timeout_ms` (produce_acks.py).
 With acks=0 there is no response. An error then closes the connection, so that the client notices.
 
-A request also waits up to a second for the log of a new partition to open. If the first batch were
-refused and the next one stored, a producer without idempotence would write them out of order.
+A request also waits for a new partition that this broker cannot serve yet (new_partitions.py).
 
 Transactional batches may be appended later. The first batch of a transaction in a partition waits
 for the coordinator, and later batches of the same producer wait behind it (`admission`).
@@ -37,13 +36,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.api.discovery.endpoints import leader_hint
+from broker.api.handlers.new_partitions import NewPartitions, may_be_new
 from broker.api.handlers.produce_acks import PendingAcks, write_error
 from broker.api.handlers.spec import CloseConnection, HandlerSpec, Reply, RequestContext
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.permissions import Permission
 from broker.api.security.session import Session, client_text
 from broker.coordinators.transactions.admission import BatchOrigin
-from broker.replication.interfaces import LogNotOpen
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.core.slicing import SLICED, Pace, TooLong, paced, start, wait
 from ottla.protocol.api import ApiKey
@@ -71,6 +71,7 @@ if TYPE_CHECKING:
 
 _FIRST_SERVED_VERSION: Final = 3
 _ATTRIBUTES_LOW_AT: Final = ATTRIBUTES_POSITION + 1
+_WRITE_TOPIC: Final = Access(Operation.WRITE, ResourceType.TOPIC)
 
 
 def handle(
@@ -111,7 +112,7 @@ def _produce(
 ) -> Reply[ProduceResponse | None]:
     """Without `pace`, raise TooLong for a batch that has to wait. Nothing has changed then.
 
-    `unknown_ids` were unknown when the request was authorized. They stay so after a pause.
+    `unknown_ids` were unknown when dispatch checked the rights of the request.
     """
     version, acks = context.api_version, request.acks
     refusal = _refusal(version, request)
@@ -120,6 +121,8 @@ def _produce(
     transactional_id = request.transactional_id
     by_id = version >= 13
     may_wait = True
+    session = context.session
+    new: NewPartitions | None = None
     pending = PendingAcks(services, version, acks)
     failed: list[tuple[str | bytes, PartitionProduceResponse]] = []
     topics = []
@@ -136,14 +139,15 @@ def _produce(
             results.append(result)
             try:
                 try:
-                    partition = _partition(services, topic_key, index, unknown_ids)
-                except LogNotOpen:
+                    partition = _partition(services, session, topic_key, index, unknown_ids)
+                except ProtocolError:
+                    if not may_be_new(services, topic_key, index):
+                        raise
                     if pace is None:
                         raise TooLong from None
-                    if may_wait:
-                        may_wait = False
-                        wait(services.replicas.until_open())
-                    partition = _partition(services, topic_key, index, unknown_ids)
+                    new = new or NewPartitions(services, session, request.timeout_ms)
+                    new.wait_for(topic_key, index)
+                    partition = _partition(services, session, topic_key, index, unknown_ids)
                 batch = _checked(data.records)
                 log = partition.log
                 if log is not None and log.directory.writer.is_behind and may_wait:
@@ -152,7 +156,7 @@ def _produce(
                     may_wait = False
                     wait(log.directory.writer.catch_up())
                     log = partition.log
-                prepared = admit(services, context.session, partition, topic_key, batch, pace)
+                prepared = admit(services, session, partition, topic_key, batch, pace)
                 if _is_transactional(batch):
                     if transactional_id is None:
                         raise ProtocolError(
@@ -175,19 +179,24 @@ def _produce(
         topics.append(TopicProduceResponse(topic.name, topic.topic_id, results))
     response = ProduceResponse(topics)
     if failed:
-        _report_failed(services, context.session, request, version, response, failed)
+        _report_failed(services, session, request, version, response, failed)
     return pending.reply(response, request.timeout_ms) if acks else None
 
 
 def _partition(
-    services: BrokerServices, topic_key: str | bytes, index: int, unknown_ids: Container[bytes]
+    services: BrokerServices,
+    session: Session,
+    topic_key: str | bytes,
+    index: int,
+    unknown_ids: Container[bytes],
 ) -> Partition:
     if isinstance(topic_key, str):
         return services.replicas.partition(topic_key, index)
-    # Dispatch cannot check the right to an unknown id, and the replica of a deleted topic may
-    # still be open.
-    if topic_key in unknown_ids or topic_key not in services.metadata.state.topics:
+    topic = services.metadata.state.topics.get(topic_key)
+    if topic is None:  # the replica of a deleted topic may still be open
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
+    if topic_key in unknown_ids:
+        Permission(services.authorizer, session, _WRITE_TOPIC).check(topic.name)
     return services.replicas.partition_by_id(topic_key, index)
 
 
@@ -381,7 +390,7 @@ HANDLER = HandlerSpec(
             ResourceType.TRANSACTIONAL_ID,
             note="Producers with a transactional id.",
         ),
-        Access(Operation.WRITE, ResourceType.TOPIC),
+        _WRITE_TOPIC,
     ),
     borrows=True,
     quota=QuotaKind.PRODUCE,

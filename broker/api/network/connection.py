@@ -151,6 +151,7 @@ class Connection(asyncio.BufferedProtocol):
         self._frames = FrameBuffer(host.pool, host.limits.request_bytes_max)
         self._session = Session(connection_id, listener_name)
         self._session.warn = self._log
+        self._session.end = self.end
         self._principal_rules = principal_rules
         self._sasl: Authentication | None = None
         self._is_guest = sasl is not None  # on a SASL listener, while the client authenticates

@@ -30,7 +30,7 @@ def client_text(client_id: str | None, host: str, port: int) -> str:
 
 
 def _ignore(what: str) -> None:
-    """A session without a connection logs nothing."""
+    """A session without a connection has nothing to log or to end."""
 
 
 class Rights:
@@ -84,6 +84,7 @@ class Session:
         "client_id_bytes",
         "client_software",
         "connection_id",
+        "end",
         "expires_ms",
         "groups",
         "host",
@@ -124,6 +125,9 @@ class Session:
         """What the client has done to authenticate by SASL; None: its listener has no SASL."""
         self.warn: Callable[[str], None] = _ignore
         """Logs what the client does wrong, at most once a minute. The connection sets it."""
+        self.end: Callable[[str], None] = _ignore
+        """Serves no further request, and closes the connection after the waiting responses. It logs
+        the given reason. The connection sets it."""
         self.on_close: Callable[[str], None] | None = None
         """Receives the connection id when the connection is closed. It ends share sessions."""
         self.client_software = ""

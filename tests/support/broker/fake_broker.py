@@ -373,5 +373,8 @@ class FakeBroker:
         except KeyError:
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID) from None
 
+    def is_opening_to_lead(self, topic_id: Uuid, index: int) -> bool:
+        return False
+
     def context(self, key: ApiKey, version: int, listener: str = "CLIENTS") -> RequestContext:
         return RequestContext(key, version, 1, "client", Session("c-1", listener, "127.0.0.1"))

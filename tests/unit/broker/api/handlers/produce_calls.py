@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Awaitable
 from typing import Any
 
 from broker.api.handlers import produce
@@ -30,6 +32,16 @@ def request(
 
 def call(fake_broker: FakeBroker, asked: ProduceRequest, version: int = 12) -> Any:
     return produce.handle(fake_broker.services, fake_broker.context(ApiKey.PRODUCE, version), asked)
+
+
+def response_to(fake_broker: FakeBroker, asked: ProduceRequest, version: int = 12) -> Any:
+    """Like `call`, for a request that may wait."""
+
+    async def respond() -> Any:
+        reply = call(fake_broker, asked, version)
+        return await reply if isinstance(reply, Awaitable) else reply
+
+    return asyncio.run(respond())
 
 
 def codes(response: ProduceResponse) -> list[int]:

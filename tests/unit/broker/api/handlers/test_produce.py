@@ -17,7 +17,7 @@ from ottla.protocol.messages.produce_request import ProduceRequest
 from ottla.protocol.messages.produce_response import ProduceResponse
 from ottla.record.build import build_batch
 from tests.support.broker.fake_broker import FakeBroker, FakePartition
-from tests.unit.broker.api.handlers.produce_calls import BATCH, call, codes, request
+from tests.unit.broker.api.handlers.produce_calls import BATCH, call, codes, request, response_to
 
 
 def run(test: Coroutine[Any, Any, None]) -> None:
@@ -238,7 +238,7 @@ def test_a_waiting_response_is_complete_and_freed_without_the_garbage_collector(
 def test_errors_are_per_partition(fake_broker: FakeBroker) -> None:
     first, second = fake_broker.add_topic("t", 2)
     first.error = ProtocolError(ErrorCode.CORRUPT_MESSAGE, "wrong CRC")
-    response = call(fake_broker, request(0, 1, 7, acks=1))
+    response = response_to(fake_broker, request(0, 1, 7, acks=1))
     assert codes(response) == [2, 0, 3]
     assert response.responses[0].partition_responses[0].error_message == "wrong CRC"
     assert response.responses[0].partition_responses[0].base_offset == -1

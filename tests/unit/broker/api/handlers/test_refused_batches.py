@@ -7,7 +7,7 @@ import pytest
 from broker.api.handlers import refused_batches
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
-from tests.unit.broker.api.handlers.produce_calls import call, codes, request
+from tests.unit.broker.api.handlers.produce_calls import codes, request, response_to
 
 NOT_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER
 
@@ -19,7 +19,7 @@ def send(fake_broker, sequence, *, index=0, version=12, producer_id=7, producer_
         producer_epoch=producer_epoch,
         base_sequence=sequence,
     )
-    return codes(call(fake_broker, request(index, acks=1, batch=batch), version))[0]
+    return codes(response_to(fake_broker, request(index, acks=1, batch=batch), version))[0]
 
 
 def refuse(fake_broker, code=NOT_LEADER, sequences=(0,)):

@@ -63,10 +63,14 @@ class Broker(Fixture):
         self.services.authorizer = authorizer or self.services.authorizer
         spec = produce.HANDLER if is_short else replace(produce.HANDLER)
         self.host.dispatcher = Dispatcher([spec], self.services, quotas)
+        self.host.start_task = asyncio.ensure_future
         self.connection = Connection(self.host, "CLIENTS", "c-1")
         self.connect()
 
     async def write(self) -> None:
+        while (busy := self.connection.session.busy) is not None:  # for an unknown partition
+            await busy
+            await asyncio.sleep(0)
         write(self.log)
         for _ in range(4):
             await asyncio.sleep(0)

@@ -1,0 +1,78 @@
+"""Lets a batch wait for a partition that its client learned of before this broker could serve it.
+
+If the broker refused the first batch and stored the next, a producer without idempotence would
+write them out of order. One rule prevents that: **a broker refuses a batch for a partition that it
+lacks only if current metadata names another leader, or none.** So the request first waits
+
+- for the controller's metadata, if the broker does not know the partition, and
+- for the log to open, if the broker is the leader.
+
+The connection serves no later request meanwhile. If the log does not open within the request's
+time-out, the batch fails and the connection ends. The later batches then fail too, and the client
+sends all of them again.
+
+If no controller responds, the metadata that the broker has counts as current.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import wait
+
+if TYPE_CHECKING:
+    from broker.api.handlers.services import BrokerServices
+    from broker.api.security.session import Session
+    from controller.state import PartitionMetadata
+
+CATCH_UP_MS_MAX: Final = 1_000
+WAIT_MS_MIN: Final = 1_000
+WAIT_MS_MAX: Final = 60_000
+"""Bounds for the time-out of a request. Some clients send 0 unless they use acks=all."""
+_TOO_SLOW: Final = "the log of a new partition did not open within the time-out of the request"
+
+
+def may_be_new(services: BrokerServices, topic: str | bytes, index: int) -> bool:
+    """Whether waiting could make this broker serve a partition that it lacks."""
+    info = _metadata(services, topic, index)
+    if info is None:
+        return index >= 0
+    return services.replicas.is_opening_to_lead(info.topic_id, index)
+
+
+class NewPartitions:
+    """The waits of one request. They share its time-out."""
+
+    def __init__(self, services: BrokerServices, session: Session, timeout_ms: int) -> None:
+        self._services = services
+        self._session = session
+        self._ends_ms = services.clock.now_ms() + min(max(timeout_ms, WAIT_MS_MIN), WAIT_MS_MAX)
+        self._is_current = False
+
+    def wait_for(self, topic: str | bytes, index: int) -> None:
+        """Pause until the partition is served here, or will not be. REQUEST_TIMED_OUT."""
+        services = self._services
+        if not self._is_current and _metadata(services, topic, index) is None:
+            self._is_current = True
+            with contextlib.suppress(ProtocolError):
+                wait(services.controller.catch_up.wait(CATCH_UP_MS_MAX))
+        info = _metadata(services, topic, index)
+        if info is not None and services.replicas.is_opening_to_lead(info.topic_id, index):
+            wait(self._until_open(info))
+
+    async def _until_open(self, info: PartitionMetadata) -> None:
+        try:
+            async with asyncio.timeout((self._ends_ms - self._services.clock.now_ms()) / 1000):
+                await self._services.replicas.while_opening_to_lead(info.topic_id, info.index)
+        except TimeoutError:
+            self._session.end(_TOO_SLOW)
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TOO_SLOW) from None
+
+
+def _metadata(services: BrokerServices, topic: str | bytes, index: int) -> PartitionMetadata | None:
+    state = services.metadata.state
+    topic_id = state.topic_ids.get(topic) if isinstance(topic, str) else topic
+    return None if topic_id is None else state.partition(topic_id, index)
