@@ -41,11 +41,20 @@ from ottla.core.broker_configs import (
 )
 from ottla.core.client_metrics_configs import (
     CLIENT_METRICS_CONFIGS,
+    INTERVAL_MS,
     MATCH,
     client_metrics_configs_fault,
 )
 from ottla.core.config_changes import ConfigOperation
-from ottla.core.config_spec import ConfigSpec, ConfigType, length_fault, shown, split_list
+from ottla.core.config_spec import (
+    ConfigSpec,
+    ConfigType,
+    length_fault,
+    number_fault,
+    parse_int,
+    shown,
+    split_list,
+)
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.group_configs import GROUP_CONFIGS, group_configs_fault
 from ottla.core.topic_configs import TOPIC_CONFIGS, topic_change_fault, topic_configs_fault
@@ -232,8 +241,13 @@ def _check_count(state: ClusterState, kind: str, name: str, most: int, told: str
 
 
 def _subscription_fault(values: Values) -> str | None:
-    """What is wrong with a subscription, or None. Raises INVALID_CONFIG for an invalid `match`, as
-    Kafka does."""
+    """What is wrong with a subscription, or None. Raises INVALID_CONFIG for an invalid `match`
+    and for an interval that is no number, as Kafka does."""
+    interval = values.get(INTERVAL_MS, "0")
+    if number_fault(parse_int, None, None)(interval) is not None:
+        raise ProtocolError(
+            ErrorCode.INVALID_CONFIG, CLIENT_METRICS_CONFIGS[INTERVAL_MS].fault(interval)
+        )
     match = values.get(MATCH, "")
     fault = CLIENT_METRICS_CONFIGS[MATCH].fault(match)
     try:

@@ -105,14 +105,17 @@ def _entity(state: ClusterState, wanted: pb.QuotaAlteration) -> QuotaEntity:
 
 def _check_address(parts: QuotaEntity) -> None:
     if len(parts) > 1:
-        raise _refusal("a quota of an address cannot name a user or a client id as well")
+        raise _refusal(
+            "Invalid quota entity combination: a quota of an address cannot name a user or a "
+            "client id as well"
+        )
     address = parts[0][1]
     try:
         if address is not None:
             ipaddress.ip_address(address)
     except ValueError:
         raise _refusal(
-            f"'{address}' is not an IP address; name the address, not the host"
+            f"{address} is not a valid IP address; name the address, not the host"
         ) from None
 
 

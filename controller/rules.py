@@ -15,7 +15,7 @@ what it could:
         tiered topics, groups of users and cut-offs
     28  replicas that repair each other's batches, and that agree on what compaction removes,
         healing, drained brokers, cut-offs of email addresses that ignore case, mirrors
-    29  version 5 of voter.mark
+    29  version 5 of voter.mark, assignment intervals that change at run time
 
 A new cluster begins at the latest level. An existing one keeps its level until somebody finalizes a
 higher one with UpdateFeatures. The active controller proposes that only while every node supports
@@ -36,10 +36,22 @@ from collections.abc import Mapping
 from typing import Final
 
 from controller.state import BROKER, GROUP, INTERNAL_TOPICS, SHARE_STATE_TOPIC, TOPIC, ClusterState
-from ottla.core.broker_configs import DEFAULT_ONLY_BROKER_CONFIGS, DEMOTED, DRAINED, HEALING_CONFIGS
+from ottla.core.broker_configs import (
+    ASSIGNMENT_INTERVALS,
+    DEFAULT_ONLY_BROKER_CONFIGS,
+    DEMOTED,
+    DRAINED,
+    HEALING_CONFIGS,
+)
 from ottla.core.config_spec import split_list
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.group_configs import GROUP_CONFIGS, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS
+from ottla.core.group_configs import (
+    ASSIGNMENT_INTERVAL_MS,
+    GROUP_CONFIGS,
+    HEARTBEAT_INTERVAL_MS,
+    SESSION_TIMEOUT_MS,
+    SHARE_ASSIGNMENT_INTERVAL_MS,
+)
 from ottla.core.topic_configs import BACKUP_ENABLE, DELETION_PROTECTION, SCHEMA_CONFIGS, is_tiered
 
 RULES_FEATURE: Final = "metadata.version"
@@ -81,6 +93,8 @@ _SETTINGS_SINCE_27: Final = frozenset(
     | {config.name for config in SCHEMA_CONFIGS}
 )
 _SETTINGS_SINCE_28: Final = frozenset(config.name for config in (DRAINED, *HEALING_CONFIGS))
+_SETTINGS_SINCE_29: Final = frozenset(config.name for config in ASSIGNMENT_INTERVALS.values())
+_DEFAULT_ONLY_BELOW_29: Final = frozenset({ASSIGNMENT_INTERVAL_MS, SHARE_ASSIGNMENT_INTERVAL_MS})
 _POLICIES: Final = frozenset({"cleanup.policy", "log.cleanup.policy"})
 
 
@@ -121,6 +135,10 @@ def newer_settings_fault(state: ClusterState, kind: str, values: Mapping[str, st
 
 def _level_of(kind: str, name: str, value: str) -> int:
     """The first level that accepts this value of a setting."""
+    if name in _SETTINGS_SINCE_29:
+        return 29
+    if name in _DEFAULT_ONLY_BELOW_29 and value.strip() != GROUP_CONFIGS[name].default:
+        return 29
     if name in _SETTINGS_SINCE_28:
         return 28
     if name in _SETTINGS_SINCE_27 or is_tiered({name: value}):

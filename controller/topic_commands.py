@@ -1,4 +1,7 @@
-"""Decisions about topics: creating them and adding partitions."""
+"""Decisions about topics: creating them and adding partitions.
+
+Messages with a capital letter begin with Kafka's words, because programs match them.
+"""
 
 from __future__ import annotations
 
@@ -121,10 +124,10 @@ class TopicNames:
         fault = topic_name_fault(name)
         if fault is not None:
             raise ProtocolError(
-                ErrorCode.INVALID_TOPIC_EXCEPTION, f"'{name[:40]}' cannot name a topic: {fault}"
+                ErrorCode.INVALID_TOPIC_EXCEPTION, f"Topic name is invalid: '{name[:40]}': {fault}"
             )
         if name in self._taken:
-            raise ProtocolError(ErrorCode.TOPIC_ALREADY_EXISTS, f"topic '{name}' already exists")
+            raise ProtocolError(ErrorCode.TOPIC_ALREADY_EXISTS, f"Topic '{name}' already exists.")
         if "." in name or "_" in name:
             if self._shown is None:
                 self._shown = {other.replace(".", "_"): other for other in self._taken}
@@ -132,8 +135,8 @@ class TopicNames:
             if other is not None:
                 raise ProtocolError(
                     ErrorCode.INVALID_TOPIC_EXCEPTION,
-                    f"topic '{name}' collides with '{other}', since '.' and '_' count as the same "
-                    "character; choose another name",
+                    f"Topic '{name}' collides with existing topic: {other}; '.' and '_' count as "
+                    "the same character, so choose another name",
                 )
 
     def add(self, name: str) -> None:
@@ -158,7 +161,9 @@ def _layout(
         count = command.default_partition_count
     if count < 1:
         raise ProtocolError(
-            ErrorCode.INVALID_PARTITIONS, "the number of partitions must be at least 1, or -1"
+            ErrorCode.INVALID_PARTITIONS,
+            "Number of partitions was set to an invalid non-positive value. Ask for at least 1, or "
+            "for -1 to use the default value.",
         )
     _check_budget(count, budget)
     factor = wanted.replication_factor
@@ -167,7 +172,7 @@ def _layout(
     if not 1 <= factor <= REPLICAS_MAX:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
-            "the replication factor must be at least 1, or -1",
+            "Replication factor must be larger than 0, or -1 to use the default value.",
         )
     return _Layout(_placed(state, 0, count, factor, seed))
 
@@ -289,10 +294,15 @@ def _topic_to_grow(state: ClusterState, wanted: pb.NewPartitions) -> TopicMetada
             f"the partitions of '{wanted.name}' are fixed: they decide who coordinates a group",
         )
     before = len(topic.partitions)
-    if wanted.count <= before:
-        relation = "already has" if wanted.count == before else "cannot shrink: it has"
+    if wanted.count == before:
         raise ProtocolError(
-            ErrorCode.INVALID_PARTITIONS, f"topic '{wanted.name}' {relation} {before} partitions"
+            ErrorCode.INVALID_PARTITIONS, f"Topic already has {before} partition(s)."
+        )
+    if wanted.count < before:
+        raise ProtocolError(
+            ErrorCode.INVALID_PARTITIONS,
+            f"The topic {wanted.name} currently has {before} partition(s); {wanted.count} would "
+            "not be an increase. A topic cannot shrink.",
         )
     state.check_writable(topic.topic_id, "its partitions")
     return topic

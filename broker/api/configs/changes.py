@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from broker.api.configs.loggers import alter_loggers
-from broker.api.configs.resources import BROKER_LOGGER_TYPE, GROUP_TYPE, check_name, kind_of
+from broker.api.configs.resources import BROKER_LOGGER_TYPE, check_name, kind_of
 from broker.api.configs.tiering import Broker, check_tiering
 from broker.control.commands import ask
 from controller.bounds import check_count
-from controller.state import TOPIC
+from controller.state import GROUP, TOPIC
 from ottla.core.config_changes import ConfigChange
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -83,8 +83,11 @@ async def alter(
             if isinstance(changes, ProtocolError):
                 raise changes
             kind = kind_of(resource.resource_type)
-            _check(bounds, resource, changes)
+            _check(resource, changes)
             name = resource.resource_name
+            if kind == GROUP:
+                stored = broker.metadata.state.configs.get((GROUP, name), {})
+                bounds.check(changes, {} if replace_all else stored)
             if kind == TOPIC:
                 changed = {change.key: change.value for change in changes}
                 check_tiering(broker, name, changed, replace_all=replace_all)
@@ -120,12 +123,10 @@ def rows(outcomes: Iterable[Outcome], row: Callable[[int, str | None, int, str],
     ]
 
 
-def _check(bounds: GroupBounds, resource: Resource, changes: Sequence[ConfigChange]) -> None:
+def _check(resource: Resource, changes: Sequence[ConfigChange]) -> None:
     check_name(resource.resource_type, resource.resource_name)
     check_count(changes, "settings")
     counts = Counter(change.key for change in changes)
     twice = [key for key, count in counts.items() if count > 1]
     if twice:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"{shown(twice[0])} is given more than once")
-    if resource.resource_type == GROUP_TYPE:
-        bounds.check(changes)

@@ -27,7 +27,12 @@ from controller.generated import control_pb2
 from controller.rules import rules_of
 from controller.state import ALL_BROKERS, BROKER, MIN_INSYNC_REPLICAS, ClusterState
 from ottla import __version__
-from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
+from ottla.core.broker_configs import (
+    ALTER_LOG_DIRS_RATE,
+    FOLLOWER_THROTTLED_RATE,
+    LEADER_THROTTLED_RATE,
+    RUN_TIME_BROKER_CONFIGS,
+)
 from ottla.core.config_spec import VALUE_CHARACTERS_MAX, ConfigSpec, ConfigType
 from ottla.core.problems import PROBLEMS_SETTING, Problem
 from ottla.core.redaction import without_secrets
@@ -58,6 +63,9 @@ _DERIVED: Final = {
     name: ours for name, (ours, factor) in OTHER_NAMES.items() if factor > 1 or name == "broker.id"
 }
 """Kafka's other names of numbers, such as log.retention.hours. Monitoring tools read them."""
+_THROTTLES: Final = frozenset(
+    one.name for one in (LEADER_THROTTLED_RATE, FOLLOWER_THROTTLED_RATE, ALTER_LOG_DIRS_RATE)
+)
 
 Synonyms = list[DescribeConfigsSynonym]
 
@@ -156,23 +164,32 @@ class ConfigView:
             value = _reported(config, values[config.name])
             synonyms.append(DescribeConfigsSynonym(config.name, value, source))
         synonyms += self._synonyms(config.broker_setting or config.name, config.default)
+        first = synonyms[0]
+        if source == FROM_CLIENT_METRICS:
+            synonyms.pop()  # Kafka lists no default for subscriptions
         return DescribeConfigsResourceResult(
             name=config.name,
-            value=synonyms[0].value,
-            config_source=synonyms[0].source,
+            value=first.value,
+            config_source=first.source,
             synonyms=synonyms,
             config_type=config.config_type.value,
             documentation=config.documentation,
         )
 
     def of_broker(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
-        """The settings of this broker: all, or those of `names` that exist."""
+        """The settings of this broker: all, or those of `names` that exist.
+
+        As in Kafka, all does not include a throttle that nobody has set. Tools would take its
+        default for a throttle that is left over."""
         known = self._file.keys() | {name for name, ours in _DERIVED.items() if ours in self._file}
         wanted = known if names is None else [name for name in names if name in known]
-        return [
+        entries = [
             self._derived_entry(name) if name in _DERIVED else self._broker_entry(self._file[name])
             for name in sorted(wanted)
         ]
+        if names is not None:
+            return entries
+        return [e for e in entries if e.name not in _THROTTLES or e.config_source != _FROM_DEFAULT]
 
     def of_all_brokers(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
         """Only the settings that were changed for all brokers at run time."""

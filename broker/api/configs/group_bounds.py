@@ -31,6 +31,8 @@ _BOUNDS: Final[Mapping[str, tuple[str | None, str]]] = {
             group_configs.SHARE_RECORD_LOCK_DURATION_MS,
             group_configs.SHARE_DELIVERY_COUNT_LIMIT,
             group_configs.SHARE_PARTITION_MAX_RECORD_LOCKS,
+            group_configs.ASSIGNMENT_INTERVAL_MS,
+            group_configs.SHARE_ASSIGNMENT_INTERVAL_MS,
             group_configs.STREAMS_SESSION_TIMEOUT_MS,
             group_configs.STREAMS_HEARTBEAT_INTERVAL_MS,
             group_configs.STREAMS_ASSIGNMENT_INTERVAL_MS,
@@ -39,6 +41,10 @@ _BOUNDS: Final[Mapping[str, tuple[str | None, str]]] = {
     group_configs.STREAMS_NUM_STANDBY_REPLICAS: (None, "group.streams.max.standby.replicas"),
 }
 """For a group's setting, the broker's settings with its inclusive bounds. None means 0."""
+_TIMINGS: Final = tuple(
+    (f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms")
+    for kind in ("consumer", "share", "streams")
+)
 
 
 class GroupBounds:
@@ -51,21 +57,37 @@ class GroupBounds:
     def _values(self) -> Mapping[str, Any]:
         return values(self._settings)
 
-    def check(self, changes: Sequence[ConfigChange]) -> None:
-        """Raise INVALID_CONFIG if a change sets a value outside its bounds."""
+    def check(self, changes: Sequence[ConfigChange], kept: Mapping[str, str]) -> None:
+        """Raise INVALID_CONFIG if a change sets a value outside its bounds, or if members would
+        time out between their heartbeats. `kept` has the group's values that the request does not
+        remove as a whole."""
+        after = dict(kept)
         for change in changes:
+            after.pop(change.key, None)
             if change.operation is ConfigOperation.SET and change.key in _BOUNDS:
-                self._check_value(change.key, change.value or "")
+                config = group_configs.GROUP_CONFIGS[change.key]
+                after[change.key] = text = config.canonical(change.value or "")
+                if config.fault(text) is not None:
+                    return  # the controller reports what is wrong
+                self._check_value(change.key, int(text))
+        for names in _TIMINGS:
+            if any(change.key in names for change in changes):
+                pair = {name: after.get(name, str(self._values[f"group.{name}"])) for name in names}
+                if (fault := group_configs.group_configs_fault(pair)) is not None:
+                    raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
 
-    def _check_value(self, name: str, value: str) -> None:
-        config = group_configs.GROUP_CONFIGS[name]
-        text = config.canonical(value)
-        if config.fault(text) is not None:
-            return  # the controller reports what is wrong
-        low, high = (0 if bound is None else self._values[bound] for bound in _BOUNDS[name])
-        if not low <= int(text) <= high:
+    def _check_value(self, name: str, value: int) -> None:
+        """The message begins as Kafka's does, because programs match it."""
+        lowest, highest = _BOUNDS[name]
+        low, high = 0 if lowest is None else self._values[lowest], self._values[highest]
+        if not low <= value <= high:
+            rule = (
+                f"greater than or equal to {lowest}"
+                if value < low
+                else f"less than or equal to {highest}"
+            )
             raise ProtocolError(
                 ErrorCode.INVALID_CONFIG,
-                f"{name} must be between {low} and {high}, not {text}; brokers set these bounds "
-                f"by {' and '.join(filter(None, _BOUNDS[name]))}",
+                f"{name} must be {rule}; this broker allows values between {low} and {high}, not "
+                f"{value}",
             )

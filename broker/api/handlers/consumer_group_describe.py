@@ -51,6 +51,8 @@ _DESCRIBE_TOPIC: Final = Access(
 def handle(
     services: BrokerServices, context: RequestContext, request: ConsumerGroupDescribeRequest
 ) -> Reply[ConsumerGroupDescribeResponse]:
+    if not services.settings.groups.allows("consumer"):
+        return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     outcomes = outcomes_of(request.group_ids, lambda i: services.groups.ask(DescribeConsumers(i)))
     return _respond(services, context, request, outcomes)
 

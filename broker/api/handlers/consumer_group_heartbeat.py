@@ -43,6 +43,8 @@ _DESCRIBE_TOPIC: Final = Access(
 def handle(
     services: BrokerServices, context: RequestContext, request: ConsumerGroupHeartbeatRequest
 ) -> Reply[ConsumerGroupHeartbeatResponse]:
+    if not services.settings.groups.allows("consumer"):
+        return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     member_id = request.member_id
     makes_id = context.api_version < _OWN_IDS and request.member_epoch == JOIN_EPOCH
     if not member_id and makes_id:

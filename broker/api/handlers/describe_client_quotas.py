@@ -85,7 +85,9 @@ def _check(components: Sequence[ComponentData]) -> None:
             )
     if IP in seen and len(seen) > 1:
         raise ProtocolError(
-            ErrorCode.INVALID_REQUEST, "quotas of addresses have neither a user nor a client id"
+            ErrorCode.INVALID_REQUEST,
+            "Invalid entity filter component combination: quotas of addresses have neither a user "
+            "nor a client id",
         )
 
 

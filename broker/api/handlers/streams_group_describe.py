@@ -52,6 +52,8 @@ _DESCRIBE_TOPIC: Final = Access(
 def handle(
     services: BrokerServices, context: RequestContext, request: StreamsGroupDescribeRequest
 ) -> Reply[wire.StreamsGroupDescribeResponse]:
+    if not services.settings.groups.allows("streams"):
+        return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     check_level(services.metadata.state)
     group_ids = list(dict.fromkeys(paced(request.group_ids)))
     outcomes = outcomes_of(group_ids, lambda i: services.groups.ask(DescribeStreams(i)))

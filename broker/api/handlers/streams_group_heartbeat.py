@@ -72,6 +72,8 @@ _CREATE_TOPIC: Final = Access(
 def handle(
     services: BrokerServices, context: RequestContext, request: StreamsGroupHeartbeatRequest
 ) -> Reply[wire.StreamsGroupHeartbeatResponse]:
+    if not services.settings.groups.allows("streams"):
+        return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     check_level(services.metadata.state)
     beat = _heartbeat(context, request)
     if beat.topology is not None:

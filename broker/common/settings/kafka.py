@@ -40,7 +40,6 @@ _NOT_NEEDED: Final = {
     r"(offsets\.topic|transaction\.state\.log)\.(segment\.bytes|compression\.codec)": _TUNING,
     r"(request|offsets\.commit|controller\.socket)\.timeout\.ms": _TUNING,
     r"controlled\.shutdown\.(enable|max\.retries|retry\..*)": "a stopping broker always hands over",
-    r"group\.coordinator\.rebalance\.protocols": "all protocols of groups are always on",
     r"metadata\.(log|max)\..*\.(ms|bytes|snapshots)|controller\.quorum\..*\.(ms|bytes)": _TUNING,
     r"share\.coordinator\.(append|cached|cold|load)\..*|group\..*\.offload\.enable": _TUNING,
     r"(kafka\.)?metrics?\..*|auto\.include\.jmx\.reporter": (
@@ -57,7 +56,6 @@ _NOT_OFFERED: Final = {
     ),
     r"(listener\.name\..*)?ssl\.(keystore|truststore)\..*": _PEM,
     r"remote\.(log|fetch|list)\..*|log\.remote\..*": "ottla.archive.url configures tiered storage",
-    r"group\.share\.(min|max)\.assignment\.interval\.ms": "a group has no interval of its own",
     r"group\.streams\.(.*warmup\.replicas|acceptable\.recovery\.lag)": (
         "streams groups have no warm-up tasks"
     ),

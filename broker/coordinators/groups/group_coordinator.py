@@ -45,6 +45,7 @@ from broker.coordinators.runtime.shard import ShardLimits
 from broker.coordinators.runtime.topic_settings import MetadataSource, record_bytes_max
 from broker.replication.interfaces import LeadershipChange, TransactionMarker
 from controller.state import GROUP, PartitionMetadata, TopicMetadata
+from ottla.core.broker_configs import ASSIGNMENT_INTERVALS
 from ottla.core.clock import Clock
 from ottla.core.deleted_topics import is_deleted_name
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -117,6 +118,7 @@ class GroupCoordinator:
             is_compacted=True,
             with_history=KEYS_WITH_HISTORY,
         )
+        self._node_id = -1 if node_id is None else node_id
         self._router = Router(self.topic, self.runtime, node_id)
         self._unknown_topic_ids: set[Uuid] = set()
         self._view: TopicsView | None = None
@@ -350,7 +352,15 @@ class GroupCoordinator:
     # ---- changes of metadata and leadership
 
     def _group_configs(self, group_id: str) -> Mapping[str, str]:
-        return self._metadata.state.configs.get((GROUP, group_id), {})
+        """The group's own values, and the defaults of groups that were changed at run time."""
+        state = self._metadata.state
+        of_broker = state.dynamic_broker_configs(self._node_id)
+        defaults = {
+            config.name.removeprefix("group."): of_broker[config.name]
+            for config in ASSIGNMENT_INTERVALS.values()
+            if config.name in of_broker
+        }
+        return {**defaults, **state.configs.get((GROUP, group_id), {})}
 
     def topic_name(self, topic_id: Uuid) -> str | None:
         topic = self._metadata.state.topics.get(topic_id)

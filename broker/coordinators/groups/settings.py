@@ -6,20 +6,29 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from broker.coordinators.groups.streams_settings import StreamsSettings
+from ottla.core.broker_configs import ASSIGNMENT_INTERVALS
 from ottla.core.config_spec import INT_MAX
 from ottla.core.group_configs import (
+    ASSIGNMENT_INTERVAL_MS,
     HEARTBEAT_INTERVAL_MS,
     SESSION_TIMEOUT_MS,
+    SHARE_ASSIGNMENT_INTERVAL_MS,
     SHARE_HEARTBEAT_INTERVAL_MS,
     SHARE_SESSION_TIMEOUT_MS,
 )
-from storage.setting_fields import setting
+from storage.setting_fields import run_time_setting, setting
 
 
 @dataclass(frozen=True, slots=True)
 class GroupSettings(StreamsSettings):
     """Consumer groups and their committed offsets."""
 
+    protocols: tuple[str, ...] = setting(
+        "group.coordinator.rebalance.protocols",
+        ("classic", "consumer", "streams"),
+        "The protocols that groups may use. Without consumer or streams, the broker refuses their "
+        "requests. The list must have classic. Share groups are always on.",
+    )
     initial_rebalance_delay_ms: int = setting(
         "group.initial.rebalance.delay.ms",
         3_000,
@@ -91,13 +100,18 @@ class GroupSettings(StreamsSettings):
         "The most members that one consumer group may have.",
         minimum=1,
     )
-    consumer_assignment_interval_ms: int = setting(
-        "group.consumer.assignment.interval.ms",
-        1_000,
-        "The shortest time between two assignments of a consumer group, so that a burst of joins "
-        "needs only one. A small group never waits.",
+    consumer_assignment_interval_ms: int = run_time_setting(ASSIGNMENT_INTERVALS["consumer"])
+    consumer_min_assignment_interval_ms: int = setting(
+        "group.consumer.min.assignment.interval.ms",
+        0,
+        "The shortest assignment interval that can be set for a consumer group at run time.",
         minimum=0,
-        maximum=INT_MAX,
+    )
+    consumer_max_assignment_interval_ms: int = setting(
+        "group.consumer.max.assignment.interval.ms",
+        15_000,
+        "The longest assignment interval that can be set for a consumer group at run time.",
+        minimum=0,
     )
     consumer_assignors: tuple[str, ...] = setting(
         "group.consumer.assignors",
@@ -158,13 +172,18 @@ class GroupSettings(StreamsSettings):
         minimum=1,
         maximum=1_000,
     )
-    share_assignment_interval_ms: int = setting(
-        "group.share.assignment.interval.ms",
-        1_000,
-        "The shortest time between two assignments of a share group, so that a burst of joins "
-        "needs only one. A small group never waits.",
+    share_assignment_interval_ms: int = run_time_setting(ASSIGNMENT_INTERVALS["share"])
+    share_min_assignment_interval_ms: int = setting(
+        "group.share.min.assignment.interval.ms",
+        0,
+        "The shortest assignment interval that can be set for a share group at run time.",
         minimum=0,
-        maximum=INT_MAX,
+    )
+    share_max_assignment_interval_ms: int = setting(
+        "group.share.max.assignment.interval.ms",
+        15_000,
+        "The longest assignment interval that can be set for a share group at run time.",
+        minimum=0,
     )
     share_assignor: str = setting(
         "group.share.assignors", "simple", "The assignor of share groups.", choices=("simple",)
@@ -221,6 +240,18 @@ class GroupSettings(StreamsSettings):
             self,
             consumer_session_timeout_ms=session_ms,
             consumer_heartbeat_interval_ms=heartbeat_ms,
+            consumer_assignment_interval_ms=own(
+                ASSIGNMENT_INTERVAL_MS,
+                self.consumer_assignment_interval_ms,
+                self.consumer_min_assignment_interval_ms,
+                self.consumer_max_assignment_interval_ms,
+            ),
+            share_assignment_interval_ms=own(
+                SHARE_ASSIGNMENT_INTERVAL_MS,
+                self.share_assignment_interval_ms,
+                self.share_min_assignment_interval_ms,
+                self.share_max_assignment_interval_ms,
+            ),
             share_session_timeout_ms=own(
                 SHARE_SESSION_TIMEOUT_MS,
                 self.share_session_timeout_ms,
@@ -234,6 +265,10 @@ class GroupSettings(StreamsSettings):
                 self.share_max_heartbeat_interval_ms,
             ),
         )
+
+    def allows(self, protocol: str) -> bool:
+        """Whether `protocols` has this one. As in Kafka, its case does not matter."""
+        return protocol in map(str.lower, self.protocols)
 
     @property
     def offsets_retention_ms(self) -> int:

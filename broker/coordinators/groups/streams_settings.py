@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from ottla.core import group_configs
+from ottla.core.broker_configs import ASSIGNMENT_INTERVALS
 from ottla.core.config_spec import INT_MAX, split_list
-from storage.setting_fields import setting
+from storage.setting_fields import run_time_setting, setting
 
 
 class StreamsRules(NamedTuple):
@@ -71,25 +72,18 @@ class StreamsSettings:
         minimum=1,
         maximum=INT_MAX,
     )
-    streams_assignment_interval_ms: int = setting(
-        "group.streams.assignment.interval.ms",
-        1_000,
-        "The shortest time between two assignments of a streams group. A group may have its own "
-        "value.",
-        minimum=0,
-        maximum=INT_MAX,
-    )
+    streams_assignment_interval_ms: int = run_time_setting(ASSIGNMENT_INTERVALS["streams"])
     streams_min_assignment_interval_ms: int = setting(
         "group.streams.min.assignment.interval.ms",
         0,
-        "The shortest assignment interval that a streams group may have as its own.",
+        "The shortest assignment interval that can be set for a streams group at run time.",
         minimum=0,
         maximum=INT_MAX,
     )
     streams_max_assignment_interval_ms: int = setting(
         "group.streams.max.assignment.interval.ms",
         15_000,
-        "The longest assignment interval that a streams group may have as its own.",
+        "The longest assignment interval that can be set for a streams group at run time.",
         minimum=0,
         maximum=INT_MAX,
     )

@@ -61,6 +61,7 @@ def _checks(
         yield partial(_validate_proxies, settings)
         yield settings.delegation_tokens.warnings
         yield partial(_check_groups, settings)
+        yield partial(_check_group_protocols, settings)
     yield partial(_check_heartbeats, settings)
     yield partial(_validate_internal_listeners, settings, reads_files, tries_grpc)
     yield partial(_validate_http, settings, reads_files)
@@ -122,6 +123,20 @@ def _check_groups(settings: NodeSettings) -> None:
         raise ConfigError(
             "group.share.heartbeat.interval.ms must be below group.share.session.timeout.ms"
         )
+
+
+def _check_group_protocols(settings: NodeSettings) -> list[str]:
+    name, groups = "group.coordinator.rebalance.protocols", settings.groups
+    for protocol in groups.protocols:
+        if protocol.lower() not in ("classic", "consumer", "share", "streams"):
+            raise ConfigError(f"{name}: '{protocol}' is unknown; use classic, consumer and streams")
+    if not groups.allows("classic"):
+        raise ConfigError(f"{name}: the classic protocol cannot be turned off; add classic")
+    return [
+        f"{name} lacks {protocol}, so clients of that protocol get UNSUPPORTED_VERSION"
+        for protocol in ("consumer", "streams")
+        if not groups.allows(protocol)
+    ]
 
 
 def _check_heartbeats(settings: NodeSettings) -> None:

@@ -128,6 +128,17 @@ DEAD_LETTER_TOPIC_PREFIX: Final = ConfigSpec(
     allowed="any text",
     find_fault=lambda value: None,
 )
+ASSIGNMENT_INTERVALS: Final[Mapping[str, ConfigSpec]] = {
+    kind: int_config(
+        f"group.{kind}.assignment.interval.ms",
+        1_000,
+        f"The shortest time between two assignments of a {kind} group, so that a burst of joins "
+        "needs only one. A group may have its own value.",
+        minimum=0,
+    )
+    for kind in ("consumer", "share", "streams")
+}
+"""By the kind of group."""
 DEMOTED: Final = boolean_config(
     "ottla.broker.demoted",
     "The broker leads a partition only if no other in-sync replica can.",
@@ -181,6 +192,7 @@ _OWN: Final = (
     TRANSACTION_PARTITION_VERIFICATION,
     DEAD_LETTER_AUTO_CREATE,
     DEAD_LETTER_TOPIC_PREFIX,
+    *ASSIGNMENT_INTERVALS.values(),
     *_HEALING,
 )
 
@@ -252,8 +264,8 @@ def broker_configs_fault(values: Mapping[str, str], *, of_one_broker: bool) -> s
         config = RUN_TIME_BROKER_CONFIGS.get(name)
         if config is None:
             return (
-                f"{shown(name)} cannot be changed while brokers run: either there is no such "
-                "setting, or it is read at the start from a node's file"
+                f"Cannot update these configs dynamically: [{shown(name)}]; either there is no "
+                "such setting, or it is read at the start from a node's file"
             )
         if of_one_broker and name in CLUSTER_WIDE_ONLY:
             return f"{name} holds for the whole cluster: set it as the default of all brokers"

@@ -94,7 +94,7 @@ def client_metrics_configs_fault(values: Mapping[str, str]) -> str | None:
     for name, value in values.items():
         config = CLIENT_METRICS_CONFIGS.get(name)
         if config is None:
-            return f"unknown client metrics config name: {shown(name)}"
+            return f"Unknown client metrics configuration: {shown(name)}"
         fault = config.fault(value)
         if fault is not None:
             return fault

@@ -57,9 +57,13 @@ class ConfigSpec:
 
     def fault(self, value: str) -> str | None:
         """Why `value` is not allowed, in one sentence that names the allowed values. None: it is
-        allowed."""
-        found = self.find_fault(value)
-        return None if found is None else f"{self.name}: {found}; allowed is {self.allowed}"
+        allowed. The sentence begins as Kafka's does, because programs match that text."""
+        if (found := self.find_fault(value)) is None:
+            return None
+        return (
+            f"Invalid value {shown(value)} for configuration {self.name}: {found}; allowed is "
+            f"{self.allowed}"
+        )
 
     def canonical(self, value: str) -> str:
         """`value` in the form in which it is stored and reported. A value that is not allowed in

@@ -16,7 +16,6 @@ from ottla.core.config_spec import (
     ConfigType,
     boolean_config,
     choice_config,
-    default_only_config,
     int_config,
     shown,
 )
@@ -24,6 +23,8 @@ from ottla.core.identifiers import topic_name_fault
 
 SESSION_TIMEOUT_MS: Final = "consumer.session.timeout.ms"
 HEARTBEAT_INTERVAL_MS: Final = "consumer.heartbeat.interval.ms"
+ASSIGNMENT_INTERVAL_MS: Final = "consumer.assignment.interval.ms"
+SHARE_ASSIGNMENT_INTERVAL_MS: Final = "share.assignment.interval.ms"
 SHARE_SESSION_TIMEOUT_MS: Final = "share.session.timeout.ms"
 SHARE_HEARTBEAT_INTERVAL_MS: Final = "share.heartbeat.interval.ms"
 SHARE_RECORD_LOCK_DURATION_MS: Final = "share.record.lock.duration.ms"
@@ -93,6 +94,12 @@ _CONSUMER: Final = (
         5_000,
         "Interval between the heartbeats of a member (consumer protocol).",
     ),
+    _number(
+        ASSIGNMENT_INTERVAL_MS,
+        1_000,
+        "Shortest time between two assignments of a consumer group. A small group never waits.",
+        minimum=0,
+    ),
 )
 
 _SHARE: Final = (
@@ -103,6 +110,12 @@ _SHARE: Final = (
         SHARE_HEARTBEAT_INTERVAL_MS,
         5_000,
         "Interval between the heartbeats of a member of a share group.",
+    ),
+    _number(
+        SHARE_ASSIGNMENT_INTERVAL_MS,
+        1_000,
+        "Shortest time between two assignments of a share group. A small group never waits.",
+        minimum=0,
     ),
     _number(
         SHARE_RECORD_LOCK_DURATION_MS,
@@ -194,18 +207,7 @@ _STREAMS: Final = (
     ),
 )
 
-_DEFAULT_ONLY: Final = tuple(
-    default_only_config(
-        f"{kind}.assignment.interval.ms",
-        ConfigType.INT,
-        "1000",
-        "Shortest time between two assignments. "
-        f"The broker's group.{kind}.assignment.interval.ms applies.",
-    )
-    for kind in ("consumer", "share")
-)
-
-_ALL: Final = (*_CONSUMER, *_SHARE, *_STREAMS, *_DEFAULT_ONLY)
+_ALL: Final = (*_CONSUMER, *_SHARE, *_STREAMS)
 
 GROUP_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config for config in _ALL}
 
@@ -215,7 +217,7 @@ def group_configs_fault(values: Mapping[str, str]) -> str | None:
     for name, value in values.items():
         config = GROUP_CONFIGS.get(name)
         fault = (
-            f"unknown group config name: {shown(name)}" if config is None else config.fault(value)
+            f"Unknown group config name: {shown(name)}" if config is None else config.fault(value)
         )
         if fault is not None:
             return fault
@@ -224,8 +226,8 @@ def group_configs_fault(values: Mapping[str, str]) -> str | None:
         heartbeat = values.get(f"{kind}.heartbeat.interval.ms")
         if session is not None and heartbeat is not None and int(heartbeat) >= int(session):
             return (
-                f"{kind}.heartbeat.interval.ms ({heartbeat}) must be below "
-                f"{kind}.session.timeout.ms ({session}): a member would be late at once"
+                f"{kind}.session.timeout.ms must be greater than {kind}.heartbeat.interval.ms: "
+                f"with {session} and {heartbeat}, a member would be late at once"
             )
     return None
 

@@ -370,7 +370,7 @@ def topic_config_fault(name: str, value: str) -> str | None:
     """Why a topic cannot have this setting, for people. None: it can."""
     config = TOPIC_CONFIGS.get(name)
     if config is None:
-        return f"unknown topic config name: {shown(name)}"
+        return f"Unknown topic config name: {shown(name)}"
     return config.fault(value)
 
 

@@ -14,6 +14,7 @@ from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import RequestContext
 from broker.api.security.session import Session
 from broker.common.direct_future import DirectFuture
+from broker.coordinators.groups.settings import GroupSettings
 from broker.replication.traffic import TopicTraffic
 from controller.settings import ControllerSettings
 from controller.state import ClusterState
@@ -314,7 +315,7 @@ class FakeBroker:
                 SimpleNamespace(
                     control=self.settings,
                     fetching=self.settings,
-                    groups=None,
+                    groups=GroupSettings(),
                     controller=ControllerSettings(1, CLUSTER_ID),
                 ),
             ),

@@ -41,6 +41,7 @@ class GroupCluster:
     def __init__(
         self, settings: GroupSettings = SETTINGS, share_states: ShareStates | None = None
     ) -> None:
+        self.settings = settings
         self.clock = ManualClock(now_ms=1_000)
         self.metadata = MetadataCache()
         self.partitions = {index: MemoryPartition() for index in range(PARTITIONS)}

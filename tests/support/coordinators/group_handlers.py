@@ -20,6 +20,7 @@ TOPIC_ID = bytes([1] * 16)
 def services_of(cluster: GroupCluster, *refused: str) -> BrokerServices:
     """`refused`: names of resources that clients may not use."""
     services = SimpleNamespace(
+        settings=SimpleNamespace(groups=cluster.settings),
         groups=cluster.groups,
         share_groups=cluster.share_groups,
         metadata=cluster.metadata,

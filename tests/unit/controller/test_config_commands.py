@@ -276,3 +276,28 @@ def test_subscriptions_to_client_metrics_are_bounded(monkeypatch: pytest.MonkeyP
     assert refused.error_code == ErrorCode.POLICY_VIOLATION
     assert set_(cluster, "client-metrics", "a", {"metrics": None}).error_code == 0
     assert set_(cluster, "client-metrics", "b", {"metrics": "*"}).error_code == 0
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "setting"),
+    [
+        ("group", "g", "consumer.assignment.interval.ms"),
+        ("group", "g", "share.assignment.interval.ms"),
+        ("broker", "", "group.streams.assignment.interval.ms"),
+    ],
+)
+def test_assignment_intervals_change_from_level_29(kind: str, name: str, setting: str) -> None:
+    assert "metadata.version 29" in set_(Cluster(level=28), kind, name, {setting: "5"}).message
+    assert not set_(Cluster(level=29), kind, name, {setting: "5"}).error_code
+
+
+def test_level_28_accepts_the_default_of_a_groups_assignment_interval() -> None:
+    default = {"share.assignment.interval.ms": "1000"}
+    assert not set_(Cluster(level=28), "group", "g", {**default}).error_code
+
+
+@pytest.mark.parametrize(
+    ("interval", "code"), [("bbb", ErrorCode.INVALID_CONFIG), ("1", ErrorCode.INVALID_REQUEST)]
+)
+def test_a_wrong_interval_of_a_subscription_has_kafkas_code(interval: str, code: ErrorCode) -> None:
+    assert set_(Cluster(), "client-metrics", "s", {"interval.ms": interval}).error_code == code

@@ -36,7 +36,7 @@ def test_a_share_group_may_start_a_duration_ago(text: str, duration_ms: int) -> 
         ("share.auto.offset.reset", "none"),
         ("share.isolation.level", "committed"),
         ("share.delivery.count.limit", "1"),
-        ("share.assignment.interval.ms", "5"),
+        ("share.assignment.interval.ms", "-1"),
         ("errors.deadletterqueue.topic.name", "__consumer_offsets"),
         ("errors.deadletterqueue.topic.name", "dlq/a"),
         ("streams.assignor.name", "range"),
@@ -44,7 +44,8 @@ def test_a_share_group_may_start_a_duration_ago(text: str, duration_ms: int) -> 
     ],
 )
 def test_a_wrong_value_is_rejected_with_the_name_of_its_setting(name: str, value: str) -> None:
-    assert (group_configs_fault({name: value}) or "").startswith(name)
+    fault = group_configs_fault({name: value}) or ""
+    assert fault.startswith(f"Invalid value {value} for configuration {name}: ")
 
 
 @pytest.mark.parametrize("kind", ["consumer", "share", "streams"])

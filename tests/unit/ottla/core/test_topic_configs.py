@@ -69,12 +69,12 @@ def test_allowed(name: str, value: str) -> None:
 def test_refused_with_what_is_allowed(name: str, value: str) -> None:
     fault = topic_config_fault(name, value)
     assert fault is not None
-    assert fault.startswith(f"{name}: ")
+    assert fault.startswith(f"Invalid value {value} for configuration {name}: ")
     assert TOPIC_CONFIGS[name].allowed in fault
 
 
 def test_unknown_names_are_refused() -> None:
-    assert topic_config_fault("Retention.ms", "1") == "unknown topic config name: Retention.ms"
+    assert topic_config_fault("Retention.ms", "1") == "Unknown topic config name: Retention.ms"
 
 
 def test_settings_are_checked_together() -> None:

@@ -12,7 +12,7 @@ from tests.support.broker.node_settings import node_settings
 
 def check(name: str, value: object, **settings: int) -> None:
     change = ConfigChange(key=name, operation=ConfigOperation.SET, value=str(value))
-    GroupBounds(node_settings(**settings)).check([change])
+    GroupBounds(node_settings(**settings)).check([change], {})
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,10 @@ def check(name: str, value: object, **settings: int) -> None:
         ("share.delivery.count.limit", 2, 10),
         ("share.partition.max.record.locks", 100, 4_000),
         ("streams.num.standby.replicas", 0, 2),
-        ("streams.assignment.interval.ms", 0, 15_000),
+        *(
+            (f"{kind}.assignment.interval.ms", 0, 15_000)
+            for kind in ("consumer", "share", "streams")
+        ),
     ],
 )
 def test_the_bounds_are_inclusive_and_have_kafkas_defaults(name: str, low: int, high: int) -> None:
@@ -44,6 +47,19 @@ def test_the_error_names_the_setting_that_widens_a_bound() -> None:
     with pytest.raises(ProtocolError, match=r"group\.share\.min\.record\.lock\.duration\.ms"):
         check("share.record.lock.duration.ms", 2_000)
     check("share.record.lock.duration.ms", 2_000, group_share_min_record_lock_duration_ms=1_000)
+
+
+@pytest.mark.parametrize("kind", ["consumer", "share", "streams"])
+def test_a_heartbeat_interval_must_be_below_the_session_timeout_that_applies(kind: str) -> None:
+    session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
+    bounds = GroupBounds(node_settings(**{f"group_{kind}_max_heartbeat_interval_ms": 55_000}))
+    slower = ConfigChange(heartbeat, ConfigOperation.SET, "50000")
+    bounds.check([slower], {session: "60000"})
+    with pytest.raises(ProtocolError, match=f"{session} must be greater than {heartbeat}"):
+        bounds.check([slower], {})
+    removal = ConfigChange(session, ConfigOperation.DELETE)
+    with pytest.raises(ProtocolError, match="would be late"):
+        bounds.check([removal], {session: "60000", heartbeat: "50000"})
 
 
 @pytest.mark.parametrize("value", ["x", "²", "9" * 5_000], ids=["letter", "superscript", "long"])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from broker.api.handlers import consumer_group_describe, consumer_group_heartbeat, offset_fetch
+from broker.coordinators.groups.settings import GroupSettings
 from controller.state import AclAdded
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
@@ -69,6 +70,17 @@ def test_a_member_joins_and_is_described(version: int) -> None:
             assert member.member_type == (-1 if version == 0 else 1)
 
     test()
+
+
+@in_loop
+async def test_a_broker_refuses_the_protocol_that_its_setting_lacks() -> None:
+    async with await ready_cluster() as cluster:
+        await cluster.lead(index_of("g"))
+        cluster.settings = GroupSettings(protocols=("classic",))
+        reply = await call(cluster, consumer_group_heartbeat, 1, beat())
+        assert (reply.error_code, reply.error_message) == (ErrorCode.UNSUPPORTED_VERSION, None)
+        reply = await call(cluster, consumer_group_describe, 1, ConsumerGroupDescribeRequest(["g"]))
+        assert reply.groups[0].error_code == ErrorCode.UNSUPPORTED_VERSION
 
 
 @in_loop

@@ -30,6 +30,11 @@ from tests.support.broker.fake_broker import FakeBroker
 from tests.support.broker.node_settings import changed, node_settings
 
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
+THROTTLES = (
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+)
 
 
 @pytest.fixture(autouse=True)
@@ -137,7 +142,8 @@ def test_a_broker_tells_its_settings_and_no_secret(fake_broker: FakeBroker) -> N
         secret = configs[name]
         assert (secret.value, secret.is_sensitive) == (None, True)
         assert all(s.value is None for s in secret.synonyms)
-    assert {c.name for c in configs.values() if not c.read_only} == set(DYNAMIC_BROKER_CONFIGS)
+    dynamic = {c.name for c in configs.values() if not c.read_only}
+    assert dynamic == DYNAMIC_BROKER_CONFIGS.keys() - THROTTLES
     assert "hush" not in repr(configs)
     assert [c.name for c in call(fake_broker, BROKER, "1", ["node.id"]).configs] == ["node.id"]
 
@@ -286,10 +292,18 @@ def test_stored_values_are_reported_in_canonical_form(fake_broker: FakeBroker) -
     assert long_list.startswith(cut.value[:-1])
 
 
+@pytest.mark.parametrize("name", THROTTLES)
+def test_a_throttle_is_listed_only_while_it_is_set(fake_broker: FakeBroker, name: str) -> None:
+    assert name not in [c.name for c in call(fake_broker, BROKER, "1").configs]
+    assert [c.config_source for c in call(fake_broker, BROKER, "1", [name]).configs] == [5]
+    fake_broker.state.configs["broker", "1"] = {name: "123"}
+    assert (name, "123") in [(c.name, c.value) for c in call(fake_broker, BROKER, "1").configs]
+
+
 def test_a_subscription_to_client_metrics(fake_broker: FakeBroker) -> None:
     fake_broker.state.configs["client-metrics", "s"] = {"metrics": "org.apache.kafka.producer."}
     interval, match, metrics = call(fake_broker, CLIENT_METRICS, "s").configs
-    assert synonyms(metrics) == [("metrics", "org.apache.kafka.producer.", 7), ("metrics", "", 5)]
+    assert synonyms(metrics) == [("metrics", "org.apache.kafka.producer.", 7)]
     assert (interval.name, interval.value, interval.config_source) == ("interval.ms", "300000", 5)
     assert (match.name, match.config_type) == ("match", 7)
     assert call(fake_broker, CLIENT_METRICS, "").error_code == ErrorCode.INVALID_REQUEST

@@ -211,6 +211,15 @@ async def test_an_invalid_heartbeat_creates_no_group(fields: dict[str, Any]) -> 
 
 
 @in_loop
+async def test_a_broker_refuses_the_protocol_that_its_setting_lacks() -> None:
+    async with started(protocols=("classic", "CONSUMER")) as broker:
+        (described,) = (await broker.call(describe, DESCRIBE)).groups
+        for response in (await broker.call(heartbeat, JOIN), described):
+            assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
+        assert not await broker.cluster.groups.list_groups()
+
+
+@in_loop
 async def test_level_25_has_no_streams_groups() -> None:
     async with started(level=25) as broker:
         for response in (

@@ -87,6 +87,8 @@ def test_listeners_and_addresses_are_parsed() -> None:
         ({"internal_ssl_migration": "accept"}, "TLS between nodes needs all of"),
         ({"broker_heartbeat_interval_ms": 2000}, "at most half"),
         ({"group_share_session_timeout_ms": 5_000}, "must be below group.share.session"),
+        ({"group_coordinator_rebalance_protocols": "consumer"}, "classic protocol cannot be"),
+        ({"group_coordinator_rebalance_protocols": "classic,new"}, "'new' is unknown"),
         ({"group_min_session_timeout_ms": 2_000_000}, "must not exceed"),
     ],
 )

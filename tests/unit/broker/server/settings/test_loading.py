@@ -90,7 +90,7 @@ min.cleanable.ratio = 0.25
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("log.retention.ms = -2", "line 3: log.retention.ms: -2 is out of range"),
+        ("log.retention.ms = -2", "line 3: Invalid value -2 for configuration log.retention.ms"),
         ('log.cleanup.policy = "shred"', "'shred' is not known; allowed is a list of compact and"),
         (
             "log.retention.mss = 1",
@@ -105,7 +105,7 @@ def test_a_wrong_default_of_topics_is_named(tmp_path: Path, line: str, message: 
     with pytest.raises(ConfigError, match=message):
         load_node_settings(str(file), {})
     with pytest.raises(
-        ConfigError, match=r"OTTLA_LOG_RETENTION_MS: log.retention.ms: 'x' is not a num"
+        ConfigError, match=r"OTTLA_LOG_RETENTION_MS: .* log.retention.ms: 'x' is not a num"
     ):
         load_node_settings("", {"OTTLA_LOG_RETENTION_MS": "x"})
 

@@ -5,17 +5,21 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
+import pytest
+
 from broker.coordinators.groups.consumer.group import ConsumerGroup
 from broker.coordinators.groups.consumer.records import StoredCurrent
 from broker.coordinators.groups.modern.records import NOTHING, MemberState
 from broker.coordinators.groups.records import encode
 from broker.coordinators.runtime.partitions import GroupedPartitions
+from controller.state import ConfigsChanged
 from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
 from tests.support.coordinators.group_driver import SETTINGS
 from tests.support.in_loop import in_loop
-from tests.support.shares.share_group_cluster import ShareGroupCluster
+from tests.support.shares.share_group_cluster import GROUP, ShareGroupCluster
 
 LARGE = 600
+INTERVAL = "share.assignment.interval.ms"
 
 
 def joined(count: int, driver: ConsumerDriver | None = None) -> ConsumerDriver:
@@ -101,6 +105,29 @@ async def test_a_large_share_group_waits_too() -> None:
         cluster.advance(1_000)
         await cluster.beat("d")
         assert len(cluster.assigned["d"]) == LARGE // 4
+
+
+@pytest.mark.parametrize("is_own", [False, True], ids=["all brokers", "the group"])
+def test_an_interval_that_is_set_at_run_time_applies(is_own: bool) -> None:
+    @in_loop
+    async def test() -> None:
+        async with ShareGroupCluster() as cluster:
+            cluster.apply(ConfigsChanged("broker", "", {f"group.{INTERVAL}": "3000"}))
+            if is_own:
+                cluster.apply(ConfigsChanged("group", GROUP, {INTERVAL: "2000"}))
+            cluster.create_topic("large", bytes([3] * 16), LARGE)
+            await cluster.reset(bytes([3] * 16), 0, 0)
+            for member in "abcd":
+                result = await cluster.beat(member, "large")
+            assert result.heartbeat_interval_ms == (2_000 if is_own else 3_000)
+
+    test()
+
+
+def test_a_consumer_group_may_have_its_own_interval_within_the_bounds() -> None:
+    for own, applied_ms in (("7", 7), ("99999", 15_000)):
+        settings = SETTINGS.of_group({"consumer.assignment.interval.ms": own})
+        assert settings.consumer_assignment_interval_ms == applied_ms
 
 
 def test_holders_are_known_after_any_order_of_assignments_and_tombstones() -> None:
