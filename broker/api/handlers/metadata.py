@@ -40,7 +40,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, topic_name_fault
 from ottla.core.slicing import paced, paced_sorted, pause
 from ottla.protocol.api import ApiKey
-from ottla.protocol.messages.metadata_request import MetadataRequest
+from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 from ottla.protocol.messages.metadata_response import (
     MetadataResponse,
     MetadataResponseBroker,
@@ -189,7 +189,14 @@ def _topics_requested(request: MetadataRequest, version: int) -> tuple[str | Uui
     topics = request.topics
     if topics is None or (version == 0 and not topics):
         return None
-    return tuple(dict.fromkeys(t.name if t.name is not None else t.topic_id for t in paced(topics)))
+    return tuple(dict.fromkeys(_name_or_id(topic, version) for topic in paced(topics)))
+
+
+def _name_or_id(topic: MetadataRequestTopic, version: int) -> str | Uuid:
+    """An id takes precedence, as in Kafka: Java's clients send the name "" with an id."""
+    if topic.name is None or (version >= 12 and topic.topic_id != NIL_UUID):
+        return topic.topic_id
+    return topic.name
 
 
 def _to_create(

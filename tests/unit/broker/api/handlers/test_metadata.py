@@ -120,6 +120,15 @@ def test_topics_by_id(fake_broker: FakeBroker) -> None:
     assert (missing.name, missing.topic_id, missing.error_code) == (None, b"?" * 16, 100)
 
 
+@pytest.mark.parametrize("name", ["", "other"])
+def test_a_topic_id_takes_precedence_over_the_name_beside_it(fake_broker, name):
+    (partition,) = fake_broker.add_topic("t")
+    asked = MetadataRequest([MetadataRequestTopic(topic_id=partition.topic_id, name=name)])
+    (found,) = call(fake_broker, asked).topics
+    assert (found.error_code, found.name, found.topic_id) == (0, "t", partition.topic_id)
+    assert fake_broker.controller.calls == []
+
+
 @pytest.mark.parametrize(("name", "code"), [("nothing", 3), ("a/b", 17), ("", 17)])
 def test_unknown_and_illegal_names(fake_broker: FakeBroker, name: str, code: int) -> None:
     (topic,) = call(fake_broker, request(name, allow_auto_topic_creation=False)).topics
