@@ -26,6 +26,7 @@ GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 LOG_DIRS = "org.apache.kafka.tools.LogDirsCommand"
 REASSIGN = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
 ELECTION = "org.apache.kafka.tools.LeaderElectionCommand"
+TRANSACTIONS = "org.apache.kafka.tools.TransactionsCommand"
 PRODUCER = "org.apache.kafka.tools.ProducerPerformance"
 SECONDS_MAX = 60
 
@@ -322,6 +323,19 @@ def brokers_with(cluster: Cluster, partition: str) -> set[int]:
         for held in directory["partitions"]
         if held["partition"] == partition
     }
+
+
+def test_find_hanging_works_on_a_broker_that_follows_partitions(cluster: Cluster) -> None:
+    topic = cluster.fresh_topic(partitions=1, replication_factor=3)
+    producer = confluent_kafka.Producer({**cluster.client_config, "enable.idempotence": True})
+    producer.produce(topic, b"one")
+    assert producer.flush(SECONDS_MAX) == 0
+    follower = str(next(one for one in cluster.node_ids if one != cluster.leader(topic, 0)))
+    replica = ("--broker-id", follower, "--topic", topic, "--partition", "0")
+    _header, *producers = squeezed(tool(cluster, TRANSACTIONS, "describe-producers", *replica))
+    assert len(producers) == 1
+    _header, *hanging = squeezed(tool(cluster, TRANSACTIONS, "find-hanging", *replica[:2]))
+    assert hanging == []
 
 
 def test_the_commands_of_kafka_python(cluster: Cluster) -> None:

@@ -1,4 +1,6 @@
-"""DescribeProducers (key 61), version 0: producers of partitions that this broker leads (KIP-664).
+"""DescribeProducers (key 61), version 0: the producers of this broker's replicas (KIP-664).
+
+Followers respond too: `kafka-transactions find-hanging` asks one broker about all its replicas.
 
 The response has the first offset of each producer's open transaction. If no coordinator knows the
 transaction, it hangs, and WriteTxnMarkers ends it.
@@ -35,9 +37,7 @@ def handle(
 
 def _describe(services: BrokerServices, topic: str, index: int) -> PartitionResponse:
     try:
-        partition = services.replicas.partition(topic, index)
-        partition.check_leader(-1)
-        producers = partition.usable_log.producers
+        producers = services.replicas.partition(topic, index).usable_log.producers
     except ProtocolError as error:
         return PartitionResponse(index, int(error.code), error.message)
     return PartitionResponse(

@@ -33,10 +33,10 @@ def state() -> ProducerState:
     return producers
 
 
-def test_what_the_leader_knows_and_where_it_leads_not(fake_broker: FakeBroker) -> None:
-    first, second = fake_broker.add_topic("t", 2)
+def test_a_follower_describes_its_producers_too(fake_broker: FakeBroker) -> None:
+    (first,) = fake_broker.add_topic("t")
     first.usable_log = cast(Any, SimpleNamespace(producers=state()))
-    second.error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    first.error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     context = fake_broker.context(ApiKey.DESCRIBE_PRODUCERS, 0)
     request = DescribeProducersRequest([TopicRequest("t", [0, 1])])
     reply = describe_producers.handle(fake_broker.services, context, request)
@@ -47,4 +47,4 @@ def test_what_the_leader_knows_and_where_it_leads_not(fake_broker: FakeBroker) -
         for p in found.active_producers
     ] == [(7, 2, 3, 500, -1), (8, 2, 3, 500, -1)]
     assert [p.current_txn_start_offset for p in found.active_producers] == [40, -1]
-    assert refused.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert refused.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
