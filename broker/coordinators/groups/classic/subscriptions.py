@@ -44,14 +44,21 @@ def subscribed_topics(metadata: bytes) -> frozenset[str] | None:
     return None if subscription is None else frozenset(subscription.topics)
 
 
-def read_assignment(assignment: bytes) -> list[tuple[str, int]]:
-    """Return (topic, partition) for each assigned partition, or nothing if it cannot be read."""
+def decode_assignment(assignment: bytes) -> ConsumerProtocolAssignment | None:
+    """Return the assignment of a consumer, or None if it cannot be read."""
     version = _version(assignment, ConsumerProtocolAssignment.MAX_VERSION)
     if version is None:
-        return []
+        return None
     try:
-        given = ConsumerProtocolAssignment.decode(assignment, version, 2)
+        return ConsumerProtocolAssignment.decode(assignment, version, 2)
     except DecodeError:
+        return None
+
+
+def read_assignment(assignment: bytes) -> list[tuple[str, int]]:
+    """Return (topic, partition) for each assigned partition, or nothing if it cannot be read."""
+    given = decode_assignment(assignment)
+    if given is None:
         return []
     return [(t.topic, index) for t in given.assigned_partitions for index in t.partitions]
 

@@ -10,6 +10,8 @@ Each change is one decision. It appends tombstones for the old kind and records 
 
 from __future__ import annotations
 
+from typing import Final
+
 from broker.coordinators.groups.classic.group import ClassicGroup
 from broker.coordinators.groups.classic.member import Member
 from broker.coordinators.groups.classic.rebalance import rebalancing
@@ -17,6 +19,7 @@ from broker.coordinators.groups.classic.records import GroupRecord, StoredGroup
 from broker.coordinators.groups.classic.states import GroupState
 from broker.coordinators.groups.classic.subscriptions import (
     CONSUMER_PROTOCOL,
+    decode_assignment,
     read_assignment,
     read_subscription,
     write_assignment,
@@ -38,6 +41,10 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import paced
 
+_STANDARD_ASSIGNORS: Final = frozenset({"range", "roundrobin", "sticky", "cooperative-sticky"})
+"""Their members do not need their user data. librdkafka's sticky assignor has some in every
+assignment, but uses it only to keep partitions in place, as the broker's assignors do too."""
+
 
 def check_upgrade(group: ClassicGroup, settings: GroupSettings) -> None:
     """Raise GROUP_ID_NOT_FOUND if the group must stay classic."""
@@ -54,6 +61,33 @@ def check_upgrade(group: ClassicGroup, settings: GroupSettings) -> None:
         raise ProtocolError(
             ErrorCode.GROUP_ID_NOT_FOUND, f"the group's protocol type is {group.protocol_type!r}"
         )
+    if not is_empty and group.stored is not None and _needs_user_data(group.stored):
+        raise ProtocolError(
+            ErrorCode.GROUP_ID_NOT_FOUND,
+            f"Cannot upgrade classic group {group.group_id} to consumer group because an "
+            "unsupported custom assignor is in use. Please refer to the documentation or switch "
+            "to a default assignor before re-attempting the upgrade.",
+        )
+
+
+def _needs_user_data(stored: StoredGroup) -> bool:
+    """Whether the group has a custom assignor, such as that of Kafka Streams, whose own data the
+    consumer protocol would lose.
+
+    Between JoinGroup and SyncGroup a member has no assignment, so its subscription decides.
+    """
+    if stored.protocol in _STANDARD_ASSIGNORS:
+        return False
+    for member in paced(stored.members):
+        if member.assignment:
+            decoded = decode_assignment(member.assignment)
+            has_data = decoded is None or bool(decoded.user_data)
+        else:
+            subscription = read_subscription(member.subscription)
+            has_data = subscription is None or bool(subscription.user_data)
+        if has_data:
+            return True
+    return False
 
 
 def upgrade(

@@ -15,6 +15,8 @@ from broker.coordinators.groups.requests import JoinResult, LeavingMember, SyncR
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.runtime.machine import Ticket
 from ottla.core.errors import ErrorCode
+from ottla.protocol.messages.consumer_protocol_assignment import ConsumerProtocolAssignment
+from ottla.protocol.messages.consumer_protocol_subscription import ConsumerProtocolSubscription
 from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
 from tests.support.coordinators.group_driver import offset
 
@@ -186,6 +188,37 @@ def test_a_group_of_another_protocol_type_stays_classic() -> None:
     consumers.beat("n", 0)
     refused = consumers.join(protocol_type="connect", protocols=(("x", b""),))
     assert consumers.error(refused) is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
+
+
+def group_with_user_data(assignor, *, is_synced):
+    group = Mixed()
+    metadata = b"\0\0" + ConsumerProtocolSubscription(["t"], b"my tasks").encode(0)
+    joined = group.response(group.join(fresh_member_id="a", protocols=((assignor, metadata),)))
+    if is_synced:
+        assignment = b"\0\0" + ConsumerProtocolAssignment([], b"your tasks").encode(0)
+        group.sync("a", joined.generation, {"a": assignment})
+    return group
+
+
+@pytest.mark.parametrize("is_synced", [True, False])
+def test_a_group_whose_custom_assignor_has_user_data_stays_classic(is_synced):
+    group = group_with_user_data("stream", is_synced=is_synced)
+    assert group.error(group.consumer_beat("n", 0)) is ErrorCode.GROUP_ID_NOT_FOUND
+    assert isinstance(group.group, ClassicGroup)
+    assert group.group.members.keys() == {"a"}
+
+
+def test_the_user_data_of_librdkafkas_sticky_assignor_does_not_prevent_an_upgrade():
+    group = group_with_user_data("cooperative-sticky", is_synced=True)
+    group.beat("n", 0)
+    assert group.consumers.members.keys() == {"a", "n"}
+
+
+def test_a_custom_assignor_without_user_data_does_not_prevent_an_upgrade():
+    group = Mixed()
+    group.classic_group("a", protocols=(("mine", subscription()),))
+    group.beat("n", 0)
+    assert group.consumers.members.keys() == {"a", "n"}
 
 
 def test_a_refused_first_heartbeat_changes_nothing() -> None:
