@@ -20,6 +20,7 @@ INSTALL := $(BIN)/python -I deploy/install.py
 # Paths are relative: make and the shell would split the path of a clone such as "ottla copy".
 KAFKA_JARS := .kafka-jars
 WITH_KAFKA = OTTLA_KAFKA_JARS="$(abspath $(KAFKA_JARS))"
+KAFKA_SUITE := .kafka-suite
 OBJECT_STORES := .object-stores
 S3_SERVER := $(OBJECT_STORES)/seaweedfs/.ready
 AZURE_SERVER := $(OBJECT_STORES)/azurite/.ready
@@ -133,7 +134,7 @@ install: $(GROUP)dev ## Install the tools of all targets but docs and the benchm
 	@touch $(addprefix $(GROUP),format generate examples test check typing browser package)
 
 clean: ## Remove the virtual environment and caches (never data)
-	rm -rf $(VENV) $(KAFKA_JARS) $(OBJECT_STORES) .conformance-clients $(SPRING)/target build .mypy_cache .ruff_cache .pytest_cache .hypothesis .test-failures
+	rm -rf $(VENV) $(KAFKA_JARS) $(KAFKA_SUITE) $(OBJECT_STORES) .conformance-clients $(SPRING)/target build .mypy_cache .ruff_cache .pytest_cache .hypothesis .test-failures
 
 ##@ Measure and break
 
@@ -321,6 +322,12 @@ conformance: $(GROUP)test $(KAFKA_JARS)/.ready $(SPRING)/target/classpath #c# Co
 	$(WITH_KAFKA) $(PYTEST) -o faulthandler_timeout=900 $(IN_GROUPS) tests/conformance --ignore=tests/conformance/under_load
 	$(WITH_KAFKA) $(PYTEST) tests/conformance/under_load
 
+kafka-suite: $(GROUP)test $(KAFKA_SUITE)/classes/.ready #c# Run Apache Kafka's own integration tests against Ottla; needs java and mvn; ONLY=classes WORKERS=n
+	@PYTHONPATH=. $(BIN)/python -m tests.kafka_suite --workers $(WORKERS) $(if $(ONLY),--only '$(ONLY)')
+
+kafka-suite-quick: $(GROUP)test $(KAFKA_SUITE)/classes/.ready #c# The part of kafka-suite for daily work
+	@PYTHONPATH=. $(BIN)/python -m tests.kafka_suite --workers $(WORKERS) --quick
+
 spring: $(GROUP)test $(SPRING)/target/classpath #c# Run the tests of the Spring Boot application on a cluster of their own; needs java and mvn
 	$(PYTEST) --durations=1 tests/conformance/test_spring_boot.py tests/conformance/test_two_shops.py
 
@@ -334,6 +341,16 @@ KAFKA_POM := tests/conformance/kafka/pom.xml
 $(KAFKA_JARS)/.ready: $(KAFKA_POM)
 	rm -rf $(KAFKA_JARS)
 	mvn -q -B -f $(KAFKA_POM) dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$(abspath $(KAFKA_JARS))"
+	@touch $@
+
+$(KAFKA_SUITE)/jars/.ready: tests/kafka_suite/pom.xml
+	rm -rf $(@D)
+	mvn -q -B -f $< dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$(abspath $(@D))"
+	@touch $@
+
+$(KAFKA_SUITE)/classes/.ready: $(KAFKA_SUITE)/jars/.ready $(shell find tests/kafka_suite/java -name '*.java')
+	@rm -rf $(@D)
+	@javac -proc:none -nowarn -d $(@D) -cp '$(KAFKA_SUITE)/jars/*' $(filter %.java,$^)
 	@touch $@
 
 $(S3_SERVER):

@@ -55,7 +55,7 @@ class ConnectionRates:
         """
         if not self._limits:
             return 0
-        address = _address(host)
+        address = parsed_address(host)
         limit = self._limits.get(address, self._limits.get(None))
         if address is None or limit is None:
             return 0
@@ -77,25 +77,27 @@ class ConnectionRates:
 
     def _on_delta(self, delta: MetadataDelta) -> None:
         if delta.quotas or delta.snapshot:
-            self._limits = _limits(self._cache.state.quotas)
+            self._limits = limits_by_address(self._cache.state.quotas)
             if not self._limits:
                 self._rates.clear()
 
 
-def _limits(quotas: Mapping[QuotaEntity, Mapping[str, float]]) -> dict[Address | None, float]:
+def limits_by_address(
+    quotas: Mapping[QuotaEntity, Mapping[str, float]],
+) -> dict[Address | None, float]:
     """If quotas name one address in two spellings, the lower limit applies."""
     limits: dict[Address | None, float] = {}
     for entity, values in quotas.items():
         kind, name = entity[0]
         if kind == IP and CONNECTION_RATE in values:
-            address = None if name is None else _address(name)
+            address = None if name is None else parsed_address(name)
             if address is not None or name is None:
                 limit = values[CONNECTION_RATE]
                 limits[address] = min(limit, limits.get(address, limit))
     return limits
 
 
-def _address(text: str) -> Address | None:
+def parsed_address(text: str) -> Address | None:
     """Parse an address. An IPv6 listener shows IPv4 peers as ::ffff:a.b.c.d: return a.b.c.d."""
     try:
         address = ipaddress.ip_address(text)

@@ -1,0 +1,120 @@
+"""`ottla-server` with more commands on its control channel (broker/node/testing/channel.py).
+
+Kafka's tests look into their brokers. Where no request of Kafka's protocol has the answer, one of
+these commands reads it. This is the only file of the suite that knows the inside of a broker.
+"""
+
+import base64
+import json
+import socket
+import sys
+
+import ottla_server
+
+from broker.api.network import connection
+from broker.api.quotas.client_quotas import client_of
+from broker.api.quotas.connection_rates import limits_by_address, parsed_address
+from broker.api.quotas.table import QuotaKind, QuotaTable
+from broker.api.security.session import Session
+from broker.generated.gateway_pb2 import Forward
+from broker.http.gateway.forwarding import Forwarding
+from broker.node.testing.channel import COMMANDS
+from broker.node.testing.settling import broker_of
+from ottla.core.errors import ProtocolError
+
+
+def services_of(node):
+    return broker_of(node).broker.services
+
+
+async def request(node, frame, principal):
+    """Serve a Kafka request. The frames are in base64, without their lengths."""
+    server = broker_of(node).server
+    forward = Forward(
+        principal=principal,
+        host="127.0.0.1",
+        listener_name=server.listeners[0].name,
+        frame=base64.b64decode(frame),
+    )
+    response, _ = await Forwarding(server, services_of(node).metadata).serve(forward)
+    return base64.b64encode(response).decode()
+
+
+def replica(node, topic, index):
+    """The state of this broker's replica, or None if it has no open log of the partition."""
+    try:
+        partition = services_of(node).replicas.partition(topic, index)
+        folder = partition.usable_log.folder
+    except ProtocolError:
+        return None
+    return {
+        "folder": folder,
+        "is_leader": partition.is_leader,
+        "leader_id": partition.leader_id,
+        "leader_epoch": partition.leader_epoch,
+        "log_start_offset": partition.log_start_offset,
+        "log_end_offset": partition.log_end_offset,
+        "high_watermark": partition.high_watermark,
+    }
+
+
+def quota(node, kind, user, client_id):
+    table = QuotaTable(services_of(node).metadata.state.quotas)
+    found = table.find(QuotaKind(kind), client_of(f"User:{user}", client_id))
+    return None if found is None else found.limit
+
+
+def throttled_ms(node, kind):
+    return services_of(node).quotas.throttled_ms[QuotaKind(kind)]
+
+
+def connection_rate(node, host):
+    limits = limits_by_address(services_of(node).metadata.state.quotas)
+    return limits.get(parsed_address(host), limits.get(None))
+
+
+def connection_count(node, host):
+    return sum(session.host == host for session in broker_of(node).server.sessions())
+
+
+def build_principals(node, path):
+    """Let the test's principal.builder.class name each client, through Principals.java."""
+    settings = node.parts.settings
+
+    def built(listener, name):
+        facts = {"cluster_id": settings.cluster_id, "node_id": settings.node_id}
+        with socket.socket(socket.AF_UNIX) as builder:
+            builder.connect(path)
+            builder.sendall(json.dumps(facts | {"listener": listener, "name": name}).encode())
+            builder.shutdown(socket.SHUT_WR)
+            return builder.recv(4096).decode()
+
+    class SessionWithBuiltPrincipal(Session):
+        __slots__ = ()
+
+        def __init__(self, connection_id, listener_name):
+            super().__init__(connection_id, listener_name)
+            self.principal = built(listener_name, None) or self.principal
+
+        def authenticate(self, principal, *arguments, **options):
+            name = principal.partition(":")[2]
+            super().authenticate(
+                built(self.listener_name, name) or principal, *arguments, **options
+            )
+
+    connection.Session = SessionWithBuiltPrincipal
+
+
+if __name__ == "__main__":
+    sys.modules["broker.node.testing.suite"] = sys.modules[__name__]
+    for command in (
+        request,
+        replica,
+        quota,
+        throttled_ms,
+        connection_rate,
+        connection_count,
+        build_principals,
+    ):
+        COMMANDS[command.__name__] = f"suite:{command.__name__}"
+    ottla_server.main()
