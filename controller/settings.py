@@ -12,7 +12,7 @@ from ottla.core.broker_configs import (
     HEALING_RATE,
     TOPIC_DEFAULTS,
 )
-from storage.setting_fields import run_time_setting, setting, value_of
+from storage.setting_fields import ANY_ROLE, run_time_setting, setting, value_of
 
 _DAY_MS: Final = 24 * 60 * 60 * 1000
 _LEASE_MS: Final = 3_000
@@ -33,15 +33,20 @@ class ControllerSettings:
     num_partitions: int = setting(
         "num.partitions",
         1,
-        "How many partitions a topic gets if nobody names a number.",
+        "How many partitions a topic gets if nobody names a number. A value on a broker applies "
+        "to the topics that it creates automatically, and the controller's to all others.",
         minimum=1,
+        role=ANY_ROLE,
     )
     default_replication_factor: int = setting(
         "default.replication.factor",
         1,
-        "How many replicas each partition of a topic gets if nobody names a number.",
+        "How many replicas each partition of a topic gets if nobody names a number. A value on a "
+        "broker applies to the topics that it creates automatically, and the controller's to all "
+        "others.",
         minimum=1,
         maximum=32767,
+        role=ANY_ROLE,
     )
     min_insync_replicas: int = run_time_setting(TOPIC_DEFAULTS["min.insync.replicas"])
     unclean_leader_election: bool = run_time_setting(
@@ -97,6 +102,7 @@ class ControllerSettings:
         "waits 300 s, but a rolling restart of Ottla ends sooner, and leaves its leaders on few "
         "brokers. A check writes nothing while the leaders are in place.",
         minimum=1,
+        needs="auto.leader.rebalance.enable",
     )
     leader_imbalance_check_ms: int | None = None
     """Replaces the interval in seconds. Tests need shorter ones."""
@@ -106,7 +112,7 @@ class ControllerSettings:
     """Time limit for one attempt to reach a broker whose stream was reset."""
     healing_enable: bool = run_time_setting(HEALING_ENABLE)
     healing_delay_ms: int = run_time_setting(HEALING_DELAY_MS)
-    healing_rate: int = run_time_setting(HEALING_RATE)
+    healing_rate: int = run_time_setting(HEALING_RATE, role=ANY_ROLE)
     healing_disk_percent_max: int = run_time_setting(HEALING_DISK_PERCENT)
     healing_round_ms: int = 1_000
     """The shortest pause between two rounds of healing."""

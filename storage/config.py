@@ -15,7 +15,7 @@ from ottla.core.broker_configs import (
 )
 from ottla.core.errors import ConfigError
 from ottla.record.compression import Compression
-from storage.setting_fields import run_time_setting, setting
+from storage.setting_fields import ANY_ROLE, run_time_setting, setting
 
 NEVER = 2**63 - 1
 _DAY_MS = 24 * 3600 * 1000
@@ -221,8 +221,12 @@ class StorageSettings:
     compaction: bool = setting(
         "log.cleaner.enable", True, "Compact the topics whose cleanup.policy contains compact."
     )
-    compaction_backoff_ms: int = run_time_setting(LOG_CLEANER_BACKOFF_MS)
-    dedupe_buffer_bytes: int = run_time_setting(LOG_CLEANER_DEDUPE_BUFFER_SIZE)
+    compaction_backoff_ms: int = run_time_setting(
+        LOG_CLEANER_BACKOFF_MS, needs="log.cleaner.enable"
+    )
+    dedupe_buffer_bytes: int = run_time_setting(
+        LOG_CLEANER_DEDUPE_BUFFER_SIZE, needs="log.cleaner.enable"
+    )
     min_free_bytes: int = setting(
         "ottla.log.min.free.bytes",
         67_108_864,
@@ -235,6 +239,7 @@ class StorageSettings:
         "How often a broker reads all its replicas from the disk to find damage. A controller "
         "checks its files at least each minute. 0: only when 'ottla scrub' asks for it.",
         minimum=0,
+        role=ANY_ROLE,
     )
     scrub_bytes_per_second: int = setting(
         "ottla.scrub.bytes.per.second",

@@ -10,6 +10,10 @@ A declaration has everything that a user needs to know: the name, which is Kafka
 setting, the type, the default, the allowed values, what the setting does, and when a change takes
 effect. A field without a declaration is a bound that no user can change.
 
+A declaration also says when the setting has an effect, so that a node can warn if it has none:
+`role` is the role that reads it, and `needs` is another setting that must be set, or a kind of
+listener. A `section` states both for all settings of a class that do not state their own.
+
 `broker/common/settings` reads values from a file and from the environment.
 """
 
@@ -32,8 +36,18 @@ TOPIC_DEFAULTS_FIELD: Final = "ottla.topic_defaults"
 """Key of a field's metadata: the field receives the defaults of topics."""
 LISTENER_VALUES_FIELD: Final = "ottla.listener_values"
 """Key of a field's metadata: the field receives the values that listeners have of their own."""
+SECTION: Final = "ottla.section"
+"""Key of a field's metadata: `role` and `needs` for the settings of the class that it holds."""
 LISTENER_PREFIX: Final = "listener.name."
 """``listener.name.NAME.ssl.key.location`` is the value of ``ssl.key.location`` for one listener."""
+
+BROKER_ROLE: Final = "broker"
+CONTROLLER_ROLE: Final = "controller"
+ANY_ROLE: Final = ""
+NOTHING: Final = ""
+TLS_LISTENER: Final = "a listener with TLS"
+SASL_LISTENER: Final = "a listener with SASL"
+OAUTH_LISTENER: Final = "a listener with OAUTHBEARER in sasl.enabled.mechanisms"
 
 
 class UpdateMode(Enum):
@@ -67,6 +81,11 @@ class SettingSpec:
     """The allowed values in words, if bounds and choices do not describe them."""
     per_listener: bool = False
     """Whether a client listener may have its own value (`LISTENER_PREFIX`)."""
+    role: str | None = None
+    """The role that reads the setting. None: as its section says."""
+    needs: str | None = None
+    """Without this the setting has no effect: the name of a setting that must be true or have a
+    value, a kind of listener, or NOTHING. None: as its section says."""
 
 
 def environment_name(name: str) -> str:
@@ -84,6 +103,8 @@ def setting(
     choices: tuple[str, ...] = (),
     secret: bool = False,
     per_listener: bool = False,
+    role: str | None = None,
+    needs: str | None = None,
 ) -> Any:
     """A field that declares the setting `name`, which a node reads when it starts.
 
@@ -101,12 +122,23 @@ def setting(
         required,
         secret,
         per_listener=per_listener,
+        role=role,
+        needs=needs,
     )
     metadata = {SETTING: spec, VALUE_OF: name}
     return dataclasses.field(default=default, repr=not secret, metadata=metadata)
 
 
-def run_time_setting(config: ConfigSpec) -> Any:
+def section(
+    role: str | None = None, needs: str | None = None, *, default: Any = dataclasses.MISSING
+) -> Any:
+    """A field that holds a settings class. `default` is that class, if the field is optional."""
+    return dataclasses.field(default_factory=default, metadata={SECTION: (role, needs)})
+
+
+def run_time_setting(
+    config: ConfigSpec, *, role: str | None = None, needs: str | None = None
+) -> Any:
     """A field for a setting that can be changed while brokers run.
 
     Such settings are declared in ottla/core/broker_configs.py, because the controller checks each
@@ -129,6 +161,8 @@ def run_time_setting(config: ConfigSpec) -> Any:
         update_mode=update_mode(config.name),
         config_type=config.config_type,
         allowed=config.allowed,
+        role=role,
+        needs=needs,
     )
     return dataclasses.field(default=default, metadata={SETTING: spec, VALUE_OF: config.name})
 

@@ -31,12 +31,14 @@ Reserved = Callable[[Collection[str]], Awaitable[Collection[str]]]
 class TopicCreation:
     """The creations that are under way, by topic name."""
 
-    __slots__ = ("_running", "mirrored", "reserved")
+    __slots__ = ("_running", "mirrored", "reserved", "size")
 
     def __init__(self) -> None:
         self.reserved: Reserved | None = None
         self.mirrored: Reserved | None = None
         """Returns the names that a mirror link will create."""
+        self.size = (-1, -1)
+        """The partitions and replicas of a topic of `create`. -1: the controller's default."""
         self._running: dict[str, asyncio.Future[None]] = {}
 
     async def create(
@@ -49,7 +51,8 @@ class TopicCreation:
         time. For a topic that another request is creating, the call only waits and returns no code.
         `client` is the name of the client in the log.
         """
-        errors = await self.create_topics(controller, map(NewTopic, names), client)
+        topics = (NewTopic(name, *self.size) for name in names)
+        errors = await self.create_topics(controller, topics, client)
         exists = ErrorCode.TOPIC_ALREADY_EXISTS
         return {name: error.code for name, error in errors.items() if error.code is not exists}
 

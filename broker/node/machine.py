@@ -73,6 +73,8 @@ def _broker(node: Loaded[NodeSettings], number: int) -> Loaded[NodeSettings]:
             stem, suffix = os.path.splitext(given[name])
             own[name] = given[name] if stem.startswith("/dev/") else f"{stem}.{node_id}{suffix}"
     settings = with_values(node.settings, own)
+    if number:  # the first node reads the controller's settings, or warns about them
+        settings = with_values(settings, {"settings.shared": True})
     if number == 1 and node.settings.node_id >= ID_STEP:
         remark = (
             f"--brokers adds multiples of {ID_STEP} to node.id: no other node may have such an id"

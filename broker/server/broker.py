@@ -234,6 +234,7 @@ class Broker:
             archive=self.archive,
             mirror=self.mirror,
         )
+        self.services.topic_creation.size = settings.automatic_topic_size()
         self.services.topic_creation.mirrored = self.mirror.reserved_among
         if self.archive is not None:
             reservations = self.archive.restorer.reservations

@@ -31,6 +31,9 @@ INTRODUCTION = """# Settings
 
 NODE = """## Nodes
 
+A node [warns](../operate/operating.md#settings-without-effect) about a setting if it lacks the role
+that reads it, or what the setting needs. Without a role in the table, every node reads the setting.
+
 "Dynamic" settings can change while the broker runs: for each broker, or only for all brokers
 together ("cluster").
 
@@ -42,7 +45,8 @@ name in lower case: `listener.name.internet.ssl.client.auth`.
 TOPICS = """## Topics
 
 A topic without a value of its own uses the broker setting in the last column. Nodes accept these
-broker settings too, and all of them are dynamic.
+broker settings too, and all of them are dynamic. In a node's file, controllers read those that are
+marked "cluster", and brokers read the others.
 
 """
 
@@ -59,7 +63,7 @@ def settings() -> str:
     return "".join(
         (
             NOTICE + INTRODUCTION + NODE,
-            table((*head[:3], "dynamic", head[3]), map(_of_a_node, _node_settings())),
+            table((*head[:3], "role", "dynamic", head[3]), map(_of_a_node, _node_settings())),
             "\n" + TOPICS,
             table((*head, "default for all topics"), (_of_a_topic(one) for one in topics)),
             "\n## Groups\n\n",
@@ -80,7 +84,9 @@ def _of_a_node(spec: SettingSpec) -> tuple[str, ...]:
     default = "required" if spec.required else text_of(spec.default) or ""
     dynamic = "" if spec.update_mode is UpdateMode.READ_ONLY else "yes"
     meaning = spec.documentation + (" Listeners can differ." if spec.per_listener else "")
-    return f"`{spec.name}`", default, _allowed(spec), dynamic, meaning
+    if spec.needs:
+        meaning += f" It needs {spec.needs}."
+    return f"`{spec.name}`", default, _allowed(spec), spec.role or "", dynamic, meaning
 
 
 def _allowed(spec: SettingSpec) -> str:

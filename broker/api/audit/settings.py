@@ -24,6 +24,7 @@ class AuditSettings:
         104_857_600,
         "The size at which the audit file is closed and a new one is begun.",
         minimum=4096,
+        needs="audit.log.file",
     )
     files_kept: int = setting(
         "audit.log.file.backups",
@@ -31,6 +32,7 @@ class AuditSettings:
         "How many older audit files are kept.",
         minimum=1,
         maximum=1000,
+        needs="audit.log.file",
     )
     topic: str | None = setting(
         "audit.log.topic",
@@ -47,6 +49,7 @@ class AuditSettings:
         "audit.log.http.reads",
         False,
         "Also write to the audit log what users read in the console and the HTTP API.",
+        needs="http.listener",
     )
 
     def fault(self) -> str | None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ottla.core.errors import ConfigError
-from storage.setting_fields import setting
+from storage.setting_fields import NOTHING, setting
 
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 """Kafka's name for its authorizer. Ottla's has the same rules, and the same name turns it on."""
@@ -23,6 +23,7 @@ class AccessSettings:
         "Let clients do only what access control entries allow. Without a value every client may "
         "do everything.",
         choices=("", STANDARD_AUTHORIZER),
+        needs=NOTHING,
     )
     super_users: str = setting(
         "super.users",

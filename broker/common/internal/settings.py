@@ -45,6 +45,7 @@ class NodeTlsSettings:
         "Whether the certificate of each node must contain the DNS name node-ID, as node-1 for "
         "node.id=1. If false, a certificate without such a name can act as any broker. Default: "
         "true in a cluster that was created with 0.3.0 or later, else false.",
+        needs="internal.ssl.certificate.location",
     )
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from broker.common.addresses import Address, ListenerAddress, parse_address, parse_listener
 from ottla.core.errors import ConfigError
-from storage.setting_fields import setting
+from storage.setting_fields import BROKER_ROLE, CONTROLLER_ROLE, setting
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,17 +24,20 @@ class AddressSettings:
         "listeners",
         ("PLAINTEXT://127.0.0.1:9092",),
         "The addresses on which the broker accepts clients, each as NAME://host:port.",
+        role=BROKER_ROLE,
     )
     advertised_listeners: tuple[str, ...] = setting(
         "advertised.listeners",
         (),
         "The addresses that clients are told to connect to. Without a value: those of listeners.",
+        role=BROKER_ROLE,
     )
     listener_security_protocol_map: tuple[str, ...] = setting(
         "listener.security.protocol.map",
         (),
         "The protocol of each listener whose name is no protocol, as NAME:PROTOCOL. The protocols "
         "are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL.",
+        role=BROKER_ROLE,
     )
     internal_listener: str = setting(
         "internal.listener",
@@ -50,6 +53,7 @@ class AddressSettings:
         "raft.listener",
         "127.0.0.1:29092",
         "The address on which a controller accepts the other controllers, as host:port.",
+        role=CONTROLLER_ROLE,
     )
     http_listener: str | None = setting(
         "http.listener",
@@ -73,6 +77,7 @@ class AddressSettings:
         "A controller with an empty folder joins the quorum by itself, in place of its lost disk. "
         "If all of controller.quorum.voters run and are empty, they create a new cluster. Set it "
         "on all controllers.",
+        role=CONTROLLER_ROLE,
     )
     allow_plaintext: bool = setting(
         "allow.plaintext",

@@ -11,12 +11,18 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Any, Final, TypeGuard, get_origin, get_type_hints
 
-from ottla.core.broker_configs import TOPIC_DEFAULTS
+from ottla.core.broker_configs import CLUSTER_WIDE_ONLY, TOPIC_DEFAULTS
 from ottla.core.config_spec import ConfigType
 from ottla.core.topic_configs import TOPIC_CONFIGS
 from storage.setting_fields import (
+    ANY_ROLE,
+    BROKER_ROLE,
+    CONTROLLER_ROLE,
+    NOTHING,
+    SECTION,
     SETTING,
     TOPIC_DEFAULTS_FIELD,
+    VALUE_OF,
     SettingSpec,
     UpdateMode,
     update_mode,
@@ -46,8 +52,12 @@ def declared(settings_type: type) -> Mapping[str, SettingSpec]:
 @cache
 def _declared(settings_type: type) -> Mapping[str, SettingSpec]:
     found: dict[str, SettingSpec] = {}
+    receivers: list[tuple[str, str]] = []
     has_topic_defaults = False
-    for _, field, hint in _all_fields(settings_type):
+    for holder, field, hint in _all_fields(settings_type):
+        role, needs = _of_sections(settings_type, holder)
+        if VALUE_OF in field.metadata and SETTING not in field.metadata:
+            receivers.append((field.metadata[VALUE_OF], role))
         if TOPIC_DEFAULTS_FIELD in field.metadata:
             has_topic_defaults = True
         elif SETTING in field.metadata and field.metadata[SETTING].name not in TOPIC_DEFAULTS:
@@ -56,8 +66,28 @@ def _declared(settings_type: type) -> Mapping[str, SettingSpec]:
                 raise TypeError(f"{spec.name} is declared twice; use value_of() in one place")
             if spec.update_mode is UpdateMode.READ_ONLY:
                 spec = dataclasses.replace(spec, config_type=config_type(hint))
-            found[spec.name] = spec
+            found[spec.name] = dataclasses.replace(
+                spec,
+                role=role if spec.role is None else spec.role,
+                needs=needs if spec.needs is None else spec.needs,
+            )
+    for name, role in receivers:
+        if name in found and found[name].role != role:  # both roles read it
+            found[name] = dataclasses.replace(found[name], role=ANY_ROLE)
     return {**found, **_TOPIC_DEFAULT_SPECS} if has_topic_defaults else found
+
+
+def _of_sections(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str]:
+    """The role and the need of the innermost sections that state them."""
+    role, needs = ANY_ROLE, NOTHING
+    for name in holder:
+        field, settings_type = next(
+            one for one in typed_fields(settings_type) if one[0].name == name
+        )
+        own_role, own_needs = field.metadata.get(SECTION, (None, None))
+        role = role if own_role is None else own_role
+        needs = needs if own_needs is None else own_needs
+    return role, needs
 
 
 def values(settings: Any) -> Mapping[str, Any]:
@@ -133,6 +163,8 @@ _TOPIC_DEFAULT_SPECS: Final = {
         update_mode=update_mode(name),
         config_type=config.config_type,
         allowed=config.allowed,
+        role=CONTROLLER_ROLE if name in CLUSTER_WIDE_ONLY else BROKER_ROLE,
+        needs=NOTHING,
     )
     for name, config in TOPIC_DEFAULTS.items()
 }

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from ottla.core.errors import ConfigError
 from storage.memory import MIB, UNLIMITED
-from storage.setting_fields import setting
+from storage.setting_fields import ANY_ROLE, BROKER_ROLE, CONTROLLER_ROLE, NOTHING, section, setting
 
 ROLES = ("broker", "controller")
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -36,16 +36,25 @@ class IdentitySettings:
         "broker.rack",
         None,
         "The rack or zone of this node. Replicas of a partition are spread over the racks.",
+        role=BROKER_ROLE,
     )
     log_dirs: tuple[str, ...] = setting(
         "log.dirs",
         ("data/log",),
         "The folders in which a broker keeps its records, one for each disk.",
+        role=BROKER_ROLE,
     )
     metadata_log_dir: str = setting(
         "metadata.log.dir",
         "data/metadata",
         "The folder in which a controller keeps the metadata of the cluster.",
+        role=CONTROLLER_ROLE,
+    )
+    shares_settings: bool = setting(
+        "settings.shared",
+        False,
+        "Nodes of both roles receive these settings, so a node does not warn about those that only "
+        "the other role reads.",
     )
 
     @property
@@ -107,9 +116,15 @@ class ProcessLogSettings:
         10_485_760,
         "The size at which the log file is closed and a new one is begun.",
         minimum=4096,
+        needs="log.file",
     )
     files_kept: int = setting(
-        "log.file.backups", 3, "How many older log files are kept.", minimum=1, maximum=1000
+        "log.file.backups",
+        3,
+        "How many older log files are kept.",
+        minimum=1,
+        maximum=1000,
+        needs="log.file",
     )
 
     @property
@@ -127,6 +142,7 @@ class SignOnSettings:
         None,
         "The issuer of the OpenID provider, such as https://login.example.com/realms/staff. It "
         "turns single sign-on on.",
+        needs="http.listener",
     )
     client_id: str | None = setting(
         "http.oidc.client.id", None, "The id under which the provider knows the console."
@@ -213,7 +229,7 @@ class WebSettings:
         minimum=1_000,
         maximum=30 * 86_400_000,
     )
-    sign_on: SignOnSettings = field(default_factory=SignOnSettings)
+    sign_on: SignOnSettings = section(needs="http.oidc.issuer", default=SignOnSettings)
     published_on_loopback: bool = setting(
         "http.published.on.loopback",
         False,
@@ -237,6 +253,7 @@ class WebSettings:
         "http.schemas.topic",
         "_schemas",
         "The topic in which the schema registry stores its schemas. Set the same on all brokers.",
+        needs=NOTHING,
     )
     schemas_ignored_groups: tuple[str, ...] = setting(
         "http.schemas.ignored.groups",
@@ -250,6 +267,7 @@ class WebSettings:
         "The bearer token that a request for /metrics has to show. Without a value: everyone who "
         "can connect reads the metrics.",
         secret=True,
+        role=ANY_ROLE,
     )
 
     def proxy_networks(self) -> tuple[Network, ...]:

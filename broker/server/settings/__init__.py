@@ -2,6 +2,7 @@
 
 loading.py         from the node's file and environment
 check.py           what a node cannot work with, and what is dangerous
+effect.py          which settings have no effect on this node
 addresses.py       the same for addresses
 folders.py         the same for folders
 exposure.py        who may reach the console and the HTTP API
@@ -42,39 +43,49 @@ from broker.shares.delivery.settings import DeadLetterSettings, ShareSettings
 from broker.shares.state.settings import ShareStateSettings
 from controller.settings import ControllerSettings
 from storage.config import StorageSettings
-from storage.setting_fields import listener_values
+from storage.setting_fields import (
+    ANY_ROLE,
+    BROKER_ROLE,
+    CONTROLLER_ROLE,
+    SASL_LISTENER,
+    TLS_LISTENER,
+    listener_values,
+    section,
+)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeSettings:
     """All settings of one node. Each class declares its own, next to the code that obeys them."""
 
-    identity: IdentitySettings
-    addresses: AddressSettings
-    client_tls: ClientTlsSettings
-    sasl: SaslSettings
-    node_tls: NodeTlsSettings
-    controller: ControllerSettings
-    storage: StorageSettings
-    archive: ArchiveSettings
-    replication: ReplicationSettings
-    control: ControlSettings
-    groups: GroupSettings
-    shares: ShareSettings
-    share_state: ShareStateSettings
-    dead_letters: DeadLetterSettings
-    transactions: TransactionSettings
-    network: NetworkLimits
-    access: AccessSettings
-    fetching: FetchSettings
-    quotas: QuotaSettings
-    telemetry: TelemetrySettings
-    delegation_tokens: DelegationTokenSettings
-    memory: MemorySettings
-    process_log: ProcessLogSettings
-    audit: AuditSettings
-    web: WebSettings
+    identity: IdentitySettings = section(ANY_ROLE)
+    addresses: AddressSettings = section(ANY_ROLE)
+    client_tls: ClientTlsSettings = section(BROKER_ROLE, TLS_LISTENER)
+    sasl: SaslSettings = section(BROKER_ROLE, SASL_LISTENER)
+    node_tls: NodeTlsSettings = section(ANY_ROLE)
+    controller: ControllerSettings = section(CONTROLLER_ROLE)
+    storage: StorageSettings = section(BROKER_ROLE)
+    archive: ArchiveSettings = section(BROKER_ROLE, "ottla.archive.url")
+    replication: ReplicationSettings = section(BROKER_ROLE)
+    control: ControlSettings = section(BROKER_ROLE)
+    groups: GroupSettings = section(BROKER_ROLE)
+    shares: ShareSettings = section(BROKER_ROLE)
+    share_state: ShareStateSettings = section(BROKER_ROLE)
+    dead_letters: DeadLetterSettings = section(BROKER_ROLE)
+    transactions: TransactionSettings = section(BROKER_ROLE)
+    network: NetworkLimits = section(BROKER_ROLE)
+    access: AccessSettings = section(BROKER_ROLE, "authorizer.class.name")
+    fetching: FetchSettings = section(BROKER_ROLE)
+    quotas: QuotaSettings = section(BROKER_ROLE)
+    telemetry: TelemetrySettings = section(BROKER_ROLE, "http.listener")
+    delegation_tokens: DelegationTokenSettings = section(BROKER_ROLE)
+    memory: MemorySettings = section(ANY_ROLE)
+    process_log: ProcessLogSettings = section(ANY_ROLE)
+    audit: AuditSettings = section(BROKER_ROLE)
+    web: WebSettings = section(BROKER_ROLE, "http.listener")
     of_listeners: Mapping[str, Mapping[str, Any]] = listener_values()
+    given: frozenset[str] = frozenset()
+    """The names of the settings that the file or the environment has."""
     remarks: tuple[str, ...] = ()
     """Sentences about what was given to the node and is not used; `validate` returns them."""
 
@@ -85,6 +96,17 @@ class NodeSettings:
     @property
     def cluster_id(self) -> str:
         return self.identity.cluster_id
+
+    def automatic_topic_size(self) -> tuple[int, int]:
+        """The partitions and replicas of a topic that this broker creates for a client.
+
+        As in Kafka, the controller's value applies (-1) unless the broker was given its own.
+        """
+        count, factor = self.controller.num_partitions, self.controller.default_replication_factor
+        return (
+            count if "num.partitions" in self.given else -1,
+            factor if "default.replication.factor" in self.given else -1,
+        )
 
     def own_node(self) -> OwnNode:
         """What the certificate that this node shows to other nodes must fit."""

@@ -15,6 +15,7 @@ from broker.common.addresses import ListenerAddress, has_placeholder, is_loopbac
 from broker.common.internal.tls import check_node_tls
 from broker.server.settings import NodeSettings
 from broker.server.settings.addresses import check_addresses
+from broker.server.settings.effect import without_effect
 from broker.server.settings.exposure import exposure_of
 from broker.server.settings.folders import check_archive, check_folders
 from ottla.core.errors import ConfigError
@@ -67,9 +68,16 @@ def _checks(
     yield partial(_validate_http, settings, reads_files)
     yield partial(_check_advertised_internal, settings)
     yield partial(check_addresses, settings)
+    yield partial(_check_effect, settings)
     if reads_files:
         yield partial(check_folders, settings.identity)
         yield partial(check_archive, settings)
+
+
+def _check_effect(settings: NodeSettings) -> list[str]:
+    with contextlib.suppress(ConfigError):  # an earlier check reports it
+        return without_effect(settings)
+    return []
 
 
 def _check_cluster_id(settings: NodeSettings) -> None:

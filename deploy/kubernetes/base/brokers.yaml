@@ -203,6 +203,8 @@ spec:
           value: PLAINTEXT://$(POD).ottla-broker.$(NAMESPACE).svc:9092
         - name: OTTLA_ALLOW_PLAINTEXT
           value: 'true'
+        - name: OTTLA_SETTINGS_SHARED
+          value: 'true'
         ports:
         - name: http
           containerPort: 9404

@@ -179,6 +179,8 @@ spec:
           value: $(POD).ottla-controller:19092
         - name: OTTLA_RAFT_LISTENER
           value: 0.0.0.0:29092
+        - name: OTTLA_SETTINGS_SHARED
+          value: 'true'
         ports:
         - name: http
           containerPort: 9404

@@ -10,7 +10,7 @@
   value:
     name: OTTLA_SSL_CERTIFICATE_LOCATION
     value: /listener/tls.crt
-- op: add
+- op: replace
   path: /spec/template/spec/containers/0/env/9
   value:
     name: OTTLA_SSL_KEY_LOCATION
@@ -33,6 +33,11 @@
       secretKeyRef:
         name: ottla-metrics
         key: token
+- op: add
+  path: /spec/template/spec/containers/0/env/13
+  value:
+    name: OTTLA_SETTINGS_SHARED
+    value: 'true'
 - op: add
   path: /spec/template/spec/containers/0/volumeMounts/3
   value:

@@ -1,5 +1,5 @@
 # Written by `make generate` from deploy/helm/ottla. Change it in an overlay.
-- op: add
+- op: replace
   path: /spec/template/spec/containers/0/env/6
   value:
     name: OTTLA_ADD_USER
@@ -17,6 +17,11 @@
       secretKeyRef:
         name: ottla-metrics
         key: token
+- op: add
+  path: /spec/template/spec/containers/0/env/9
+  value:
+    name: OTTLA_SETTINGS_SHARED
+    value: 'true'
 - op: add
   path: /spec/template/spec/containers/0/volumeMounts/3
   value:

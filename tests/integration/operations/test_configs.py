@@ -21,7 +21,12 @@ from confluent_kafka.cimpl import NewTopic
 
 from ottla.client import configs
 from ottla.client.admin import Admin
+from ottla.client.cluster import Cluster as ClientCluster
+from ottla.client.options import ClientOptions
 from ottla.core.topic_configs import TOPIC_CONFIGS
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
+from ottla.protocol.messages.metadata_response import MetadataResponse
 from ottla.testing import Cluster
 from tests.support.waiting import SECONDS_MAX, wait_until
 
@@ -232,3 +237,21 @@ def test_a_setting_without_a_value_is_refused(cluster: Cluster) -> None:
         assert "null" not in client.list_topics()
     finally:
         client.close()
+
+
+def test_a_brokers_own_number_of_partitions_applies_to_the_topics_that_it_creates() -> None:
+    """Node 1 is the only controller, and node 2 is only a broker."""
+    with (
+        Cluster(brokers=2, settings={"num.partitions": "{node.id}"}) as cluster,
+        ClientCluster(cluster.bootstrap, ClientOptions()) as client,
+    ):
+        client.metadata([])
+        request = MetadataRequest(
+            [MetadataRequestTopic(name="new")], allow_auto_topic_creation=True
+        )
+
+        def partitions() -> int:
+            response = client.connection(2).request(ApiKey.METADATA, request, MetadataResponse)
+            return len(response.topics[0].partitions)
+
+        assert wait_until(partitions, "the topic exists") == 2

@@ -52,7 +52,8 @@ def test_check_prints_what_is_taken_from_where(
     file.write_text(SETTINGS)
     monkeypatch.setenv("OTTLA_NUM_PARTITIONS", "4")
     code, output, errors = run(capsys, "--check", "--config", str(file))
-    assert (code, errors) == (0, "")
+    assert code == 0
+    assert errors.startswith("warning: num.partitions: on a broker, this applies only to ")
     assert f"node.id = 1  ({file}, line 2)" in output.splitlines()
     assert "num.partitions = 4  (OTTLA_NUM_PARTITIONS)" in output.splitlines()
 
@@ -160,7 +161,7 @@ def test_containers_name_the_first_user_in_variables(
     password.chmod(0o600)
     assert run(capsys, "--format", "--config", file)[0] == 0
     assert read_first_users(str(tmp_path / "metadata"), OsVfs())[0].user == "admin"
-    assert run(capsys, "--check", "--config", file)[2] == ""
+    assert "OTTLA_" not in run(capsys, "--check", "--config", file)[2]
 
 
 def test_a_first_user_needs_a_new_cluster(

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
-from storage.setting_fields import setting
+from storage.setting_fields import NOTHING, OAUTH_LISTENER, section, setting
 
 MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER")
 SCOPE_CLAIM: Final = "scope"
@@ -54,6 +54,7 @@ class OAuthSettings:
         "If the claim email names users, refuse an address unless the provider reports it as "
         "verified. This applies to tokens and to single sign-on.",
         per_listener=True,
+        needs=NOTHING,
     )
     name_prefix: str = setting(
         "ottla.oauthbearer.name.prefix",
@@ -179,7 +180,7 @@ class SaslSettings:
         minimum=1,
         per_listener=True,
     )
-    oauth: OAuthSettings = field(default_factory=OAuthSettings)
+    oauth: OAuthSettings = section(needs=OAUTH_LISTENER, default=OAuthSettings)
 
 
 def is_file(source: str) -> bool:

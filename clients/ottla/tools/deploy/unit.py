@@ -39,6 +39,7 @@ StartLimitIntervalSec=0
 Type=notify
 ExecStart=/usr/bin/env ottla-server --config {CONFIG_FOLDER}/node.toml
 ExecReload=/bin/sh -c "kill -HUP $MAINPID"
+Environment=OTTLA_SETTINGS_SHARED=true
 EnvironmentFile={CONFIG_FOLDER}/environment
 SyslogIdentifier=ottla
 User={USER}

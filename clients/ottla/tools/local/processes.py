@@ -136,8 +136,12 @@ def check_settings(settings_file: Path) -> str | None:
 
 
 def node_environment() -> dict[str, str]:
-    """The environment without a node's settings, which would take precedence over its file."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
+    """The environment without a node's settings, which would take precedence over its file.
+
+    All nodes get the same settings. A variable says so, because earlier releases ignore it.
+    """
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
+    return {**kept, "OTTLA_SETTINGS_SHARED": "true"}
 
 
 def start_node(

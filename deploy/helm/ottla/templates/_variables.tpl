@@ -31,6 +31,7 @@
 - name: OTTLA_HTTP_METRICS_TOKEN
   valueFrom: {secretKeyRef: {name: {{ $root.Release.Name }}-metrics, key: token}}
 {{- end }}
+- {name: OTTLA_SETTINGS_SHARED, value: "true"}
 {{- end }}
 
 {{- /* Arguments: values, host. */}}

@@ -70,7 +70,8 @@ def test_the_server_accepts_each_folder_without_a_warning(deploy):
     for one in listed:
         file = Path(one["folder"], "node.toml")
         file.write_text(file.read_text().replace("/etc/ottla", one["folder"]))
-        settings = load_node_settings(str(file), {}).settings
+        of_the_unit = {"OTTLA_SETTINGS_SHARED": "true"}
+        settings = load_node_settings(str(file), of_the_unit).settings
         assert validate(settings) == []
         assert settings.identity.is_controller == (one["node_id"] <= 3)
     assert ",[2001:db8::3]:9092," in named_cluster("./ottla-cluster")["bootstrap"]

@@ -1,0 +1,85 @@
+"""Finds settings that a node was given, but that have no effect on it.
+
+The declarations say which role reads a setting, and what else the setting needs
+(storage/setting_fields.py). This module compares them with the node. Pure.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from broker.api.network.settings import ClientListener
+from broker.common.settings.declared import declared, values
+from broker.server.settings import NodeSettings
+from storage.setting_fields import (
+    LISTENER_PREFIX,
+    OAUTH_LISTENER,
+    SASL_LISTENER,
+    TLS_LISTENER,
+    SettingSpec,
+)
+
+_FOLDERS: Final = frozenset({"log.dirs", "metadata.log.dir"})
+"""The image names both, because it serves every role. Only one of them alone is a mistake."""
+_OF_NEW_TOPICS: Final = ("num.partitions", "default.replication.factor")
+
+
+def without_effect(settings: NodeSettings) -> list[str]:
+    """One warning for each cause. Raises ConfigError if the listeners are invalid."""
+    identity, specs, found = settings.identity, declared(NodeSettings), values(settings)
+    listeners = settings.client_listeners() if identity.is_broker else []
+    present = {**found, **_kinds_of(listeners)}
+    causes: dict[str, list[str]] = defaultdict(list)
+    for name in sorted(settings.given):
+        spec = specs[name]
+        if spec.role and spec.role not in identity.process_roles:
+            is_expected = identity.shares_settings or (name in _FOLDERS <= settings.given)
+            if not is_expected and found[name] not in (None, "", ()):
+                causes[f"only nodes with the role {spec.role} read this; set it there"].append(name)
+        elif _is_void(spec, found[name], present):
+            causes[_lacks(spec, present)].append(name)
+    for name, cause in _void_for_listeners(settings, listeners, found):
+        causes[cause].append(name)
+    warnings = [f"{', '.join(names)}: no effect, since {cause}" for cause, names in causes.items()]
+    partial = [name for name in _OF_NEW_TOPICS if name in settings.given]
+    if partial and not (identity.is_controller or identity.shares_settings):
+        warnings.append(
+            f"{', '.join(partial)}: on a broker, this applies only to topics that the broker "
+            "creates by itself; for topics that clients create, set it on the controllers"
+        )
+    return warnings
+
+
+def _kinds_of(listeners: Sequence[ClientListener]) -> dict[str, bool]:
+    with_sasl = [one for one in listeners if one.bound.uses_sasl]
+    return {
+        TLS_LISTENER: any(one.bound.uses_tls for one in listeners),
+        SASL_LISTENER: bool(with_sasl),
+        OAUTH_LISTENER: any("OAUTHBEARER" in one.sasl.mechanisms for one in with_sasl),
+    }
+
+
+def _is_void(spec: SettingSpec, value: Any, present: Mapping[str, Any]) -> bool:
+    """A default or an empty value asks for nothing. Templates of files are full of them."""
+    return bool(spec.needs) and not present[spec.needs or ""] and value not in (spec.default, "")
+
+
+def _lacks(spec: SettingSpec, present: Mapping[str, Any]) -> str:
+    if spec.needs in (TLS_LISTENER, SASL_LISTENER, OAUTH_LISTENER):
+        return f"this needs {spec.needs}"
+    return f"{spec.needs} is {'false' if present[spec.needs or ''] is False else 'not set'}"
+
+
+def _void_for_listeners(
+    settings: NodeSettings, listeners: Sequence[ClientListener], found: Mapping[str, Any]
+) -> Iterator[tuple[str, str]]:
+    """The name and the cause of each value that a listener has of its own, and cannot use."""
+    specs = declared(NodeSettings)
+    for listener in listeners:
+        present = {**found, **_kinds_of([listener])}
+        for name, value in settings.of_listeners.get(listener.bound.name, {}).items():
+            if _is_void(specs[name], value, present):
+                own_name = f"{LISTENER_PREFIX}{listener.bound.name.lower()}.{name}"
+                yield own_name, _lacks(specs[name], present)
