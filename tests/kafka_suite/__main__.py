@@ -14,7 +14,14 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from tests.kafka_suite import nodes
-from tests.kafka_suite.verdicts import LEFT_OUT_FILE, Counts, fault_of, read_left_out, unmatched
+from tests.kafka_suite.verdicts import (
+    LEFT_OUT_FILE,
+    Counts,
+    fault_of,
+    is_to_run,
+    read_left_out,
+    unmatched,
+)
 from tests.kafka_suite.worker import Worker, methods_of
 from tests.support.paths import ROOT
 
@@ -48,11 +55,11 @@ def main():
         verdict = "WRONG" if fault else "left out" if run.has_failed else "ok"
         print(f"{verdict:8} {run.seconds:5.1f} s  {run.name}", flush=True)
 
-    run_all(methods, options.workers, report, options.output)
+    to_run = [method for method in methods if is_to_run(method.name, excuses)]
+    run_all(to_run, options.workers, report, options.output)
     if not (options.only or options.quick):
-        faults += [
-            f"{name}: is in left_out.toml, but has no run" for name in unmatched(excuses, runs)
-        ]
+        for name in unmatched(excuses, [method.name for method in methods], runs):
+            faults.append(f"{name}: is in left_out.toml, but there is no such test")
     print("", *faults, Counts.of(runs, excuses), sep="\n")
     if faults:
         sys.exit(f"error: {len(faults)} results are wrong; the logs are in {options.output}")

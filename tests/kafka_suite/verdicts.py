@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 LEFT_OUT_FILE = Path(__file__).with_name("left_out.toml")
-KINDS = ("internals", "differs")
+KINDS = ("internals", "differs", "not_run")
 
 
 @dataclass(frozen=True)
@@ -21,6 +21,8 @@ class Run:
     seconds: float
     has_cluster: bool
     """False for the unit tests that some classes have too. They say nothing about Ottla."""
+    has_other_wording: bool = False
+    """Whether an assertion has ignored the wording of an error (Wording.java)."""
 
     @property
     def name(self):
@@ -37,8 +39,9 @@ class Excuse:
 
     kind: str
     reason: str
-    fails_with: str
-    """A part of the stack trace. A test that fails in another way is not excused."""
+    fails_with: str | None
+    """A part of the stack trace. A test that fails in another way is not excused.
+    None for the kind not_run."""
 
 
 def read_left_out(text):
@@ -51,7 +54,7 @@ def read_left_out(text):
             for name in group["tests"]:
                 if name in excuses:
                     raise ValueError(f"left_out.toml lists {name} twice")
-                excuses[name] = Excuse(kind, group["reason"], group["fails_with"])
+                excuses[name] = Excuse(kind, group["reason"], group.get("fails_with"))
     return excuses
 
 
@@ -70,9 +73,13 @@ def fault_of(run, excuses):
     return f"fails for another reason than the listed one: {first_line}" if excuse else first_line
 
 
-def unmatched(excuses, runs):
-    """The entries of left_out.toml that name none of `runs`."""
-    names = {run.name for run in runs} | {run.method for run in runs}
+def is_to_run(method_name, excuses):
+    return method_name not in excuses or excuses[method_name].kind != "not_run"
+
+
+def unmatched(excuses, method_names, runs):
+    """The entries of left_out.toml that name no method and no run."""
+    names = {*method_names, *(run.name for run in runs)}
     return sorted(set(excuses) - names)
 
 
@@ -81,6 +88,7 @@ class Counts:
     """Of the runs with a cluster."""
 
     passed: int
+    passed_with_other_wording: int
     applying: int
     """All but those that need Kafka's internals."""
     internals: int
@@ -90,10 +98,13 @@ class Counts:
         counted = [run for run in runs if run.has_cluster and run.status != "ABORTED"]
         kinds = [excuse.kind for run in counted if (excuse := excuse_of(run, excuses))]
         internals = kinds.count("internals")
-        return cls(sum(not run.has_failed for run in counted), len(counted) - internals, internals)
+        passed = [run for run in counted if not run.has_failed]
+        with_other_wording = sum(run.has_other_wording for run in passed)
+        return cls(len(passed), with_other_wording, len(counted) - internals, internals)
 
     def __str__(self):
         return (
-            f"{self.passed:,} of {self.applying:,} runs pass; "
+            f"{self.passed:,} of {self.applying:,} runs pass, "
+            f"{self.passed_with_other_wording:,} of them with another wording of an error; "
             f"{self.internals:,} more need Kafka's internals"
         )

@@ -40,6 +40,7 @@ def java_command(*options):
     return [
         "java",
         *("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx2g"),
+        "-Djdk.attach.allowAttachSelf",
         *("-cp", os.pathsep.join(map(str, class_path))),
         *options,
         "ottla.suite.Runner",
@@ -97,7 +98,7 @@ class Worker:
         self._started = time.monotonic()
         return self._method.unique_id
 
-    def end_run(self, status, title, trace):
+    def end_run(self, status, title, trace, has_other_wording=False):
         self._nodes.kill_all()
         self._run_count += 1
         run = Run(
@@ -108,6 +109,7 @@ class Worker:
             trace=trace,
             seconds=round(time.monotonic() - self._started, 1),
             has_cluster=self._nodes.count > 0,
+            has_other_wording=has_other_wording,
         )
         if run.has_failed:
             self._keep_logs(run)

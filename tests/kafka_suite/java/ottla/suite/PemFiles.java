@@ -16,25 +16,34 @@ final class PemFiles {
     private PemFiles() {}
 
     static void replaceKeyStores(Map<String, String> properties) {
-        if (!properties.containsKey("ssl.keystore.location")) {
-            return;
-        }
         try {
-            KeyStore keys = load(properties, "ssl.keystore");
-            String alias = keys.aliases().nextElement();
-            byte[] key = keys.getKey(alias, properties.get("ssl.key.password").toCharArray()).getEncoded();
-            KeyStore trusted = load(properties, "ssl.truststore");
-            StringBuilder authorities = new StringBuilder();
-            for (String name : Collections.list(trusted.aliases())) {
-                authorities.append(certificates(trusted.getCertificate(name)));
+            if (properties.containsKey("ssl.keystore.location")) {
+                exportAsText(properties);
             }
-            properties.keySet().removeIf(name -> name.matches("ssl\\.(keystore|truststore|key)\\..*"));
-            properties.put("ssl.key.location", write(pem("PRIVATE KEY", key)));
-            properties.put("ssl.certificate.location", write(certificates(keys.getCertificateChain(alias))));
-            properties.put("ssl.ca.location", write(authorities.toString()));
+            if (properties.containsKey("ssl.keystore.key")) {
+                properties.put("ssl.key.location", write(properties.get("ssl.keystore.key")));
+                properties.put("ssl.certificate.location", write(properties.get("ssl.keystore.certificate.chain")));
+                properties.put("ssl.ca.location", write(properties.get("ssl.truststore.certificates")));
+                properties.keySet().removeIf(name -> name.matches("ssl\\.(keystore|truststore)\\..*"));
+            }
         } catch (IOException | GeneralSecurityException error) {
             throw new IllegalStateException("cannot export the broker's key stores", error);
         }
+    }
+
+    /** Kafka has these settings for PEM text, and some tests use them directly. */
+    private static void exportAsText(Map<String, String> properties) throws IOException, GeneralSecurityException {
+        KeyStore keys = load(properties, "ssl.keystore");
+        String alias = keys.aliases().nextElement();
+        byte[] key = keys.getKey(alias, properties.remove("ssl.key.password").toCharArray()).getEncoded();
+        KeyStore trusted = load(properties, "ssl.truststore");
+        StringBuilder authorities = new StringBuilder();
+        for (String name : Collections.list(trusted.aliases())) {
+            authorities.append(certificates(trusted.getCertificate(name)));
+        }
+        properties.put("ssl.keystore.key", pem("PRIVATE KEY", key));
+        properties.put("ssl.keystore.certificate.chain", certificates(keys.getCertificateChain(alias)));
+        properties.put("ssl.truststore.certificates", authorities.toString());
     }
 
     private static KeyStore load(Map<String, String> properties, String store)

@@ -31,6 +31,8 @@ public final class Runner {
         if (classes.length > 0) {
             List.of(classes).forEach(Runner::printMethods);
         } else {
+            Wording.install();
+            ReusedKeys.install();
             Principals.serve();
             runMethods();
         }
@@ -73,7 +75,13 @@ public final class Runner {
             if (test.isTest() || hasFailed) {
                 StringWriter trace = new StringWriter();
                 result.getThrowable().ifPresent(failure -> failure.printStackTrace(new PrintWriter(trace)));
-                Host.call("end_run", "status", result.getStatus(), "title", test.getDisplayName(), "trace", trace.toString());
+                Host.call(
+                        "end_run",
+                        "status", result.getStatus(),
+                        "title", test.getDisplayName(),
+                        "trace", trace.toString(),
+                        "has_other_wording", Wording.endRun());
+                ReusedKeys.endRun();
                 Cluster.forgetAll();
             }
         }

@@ -2,6 +2,7 @@ package ottla.suite;
 
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import org.mockito.MockMakers;
 import org.mockito.Mockito;
 import org.mockito.invocation.InvocationOnMock;
@@ -16,7 +17,7 @@ public final class View {
      */
     public static <T> T of(Class<T> type, Object target) {
         return Mockito.mock(type, Mockito.withSettings()
-                .mockMaker(MockMakers.SUBCLASS)
+                .mockMaker(Modifier.isFinal(type.getModifiers()) ? MockMakers.INLINE : MockMakers.SUBCLASS)
                 .stubOnly()
                 .defaultAnswer(call -> forward(call, type, target)));
     }
