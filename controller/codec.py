@@ -566,7 +566,10 @@ def _decode_partitions(
 
 def _deleted_topic_message(topic: DeletedTopic) -> pb.DeletedTopicRecord:
     message = pb.DeletedTopicRecord(
-        topic_id=topic.topic_id, name=topic.name, broker_ids=topic.broker_ids
+        topic_id=topic.topic_id,
+        name=topic.name,
+        broker_ids=topic.broker_ids,
+        leader_epoch=topic.leader_epoch,
     )
     if (undeletion := topic.undeletion) is not None:
         message.undeletion.deleted_timestamp_ms = undeletion.deleted_timestamp_ms
@@ -585,7 +588,13 @@ def _deleted_topic_from_message(message: pb.DeletedTopicRecord) -> DeletedTopic:
             dict(message.undeletion.configs),
             tuple(message.undeletion.lost_data),
         )
-    return DeletedTopic(message.topic_id, message.name, tuple(message.broker_ids[:]), undeletion)
+    return DeletedTopic(
+        message.topic_id,
+        message.name,
+        tuple(message.broker_ids[:]),
+        undeletion,
+        message.leader_epoch,
+    )
 
 
 def _broker_message(broker: BrokerRegistration) -> pb.BrokerRecord:

@@ -46,7 +46,7 @@ from controller.state import (
     Undeletion,
     partition_records,
 )
-from controller.topic_commands import TopicNames
+from controller.topic_commands import TopicNames, first_leader_epochs
 from ottla.core.config_spec import shown
 from ottla.core.deleted_topics import parse_deleted_name
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -129,6 +129,8 @@ def _deletion(
         return
     broker_ids = sorted({replica for one in topic.partitions for replica in one.replicas})
     deleted = DeletedTopic(topic.topic_id, topic.name, tuple(broker_ids))
+    if rules_of(state) >= 29:
+        deleted = replace(deleted, leader_epoch=max(one.leader_epoch for one in topic.partitions))
     if command.undelete_ms <= 0:
         yield deleted
         return
@@ -212,7 +214,12 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     if deleted is None or deleted.undeletion is None or deleted.name != command.deleted_name:
         raise not_undeletable(topic_id)
     _check_name(state, deleted, name)
-    partitions = [*_elected(state, name, state.deleted_partitions[topic_id], deleted.undeletion)]
+    others = (one for one in state.deleted_topics.values() if one is not deleted)
+    first_epoch = first_leader_epochs(others).get(name, 0)
+    partitions = [
+        replace(one, leader_epoch=max(one.leader_epoch, first_epoch))
+        for one in _elected(state, name, state.deleted_partitions[topic_id], deleted.undeletion)
+    ]
     records: list[Record] = [
         DeletedTopicForgotten(topic_id),
         TopicCreated(name, topic_id, is_internal_topic(state, name), len(partitions)),

@@ -290,6 +290,8 @@ class DeletedTopic:
     """The brokers that had replicas."""
     undeletion: Undeletion | None = None
     """None if the topic cannot be undeleted: brokers then remove its folders."""
+    leader_epoch: int = 0
+    """The highest of its partitions. 0 if it was deleted below level 29."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ from controller.state import (
     TOPIC,
     ClusterState,
     ConfigsChanged,
+    DeletedTopic,
     PartitionMetadata,
     Record,
     TopicCreated,
@@ -58,6 +59,7 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
     records: list[Record] = []
     names = TopicNames(state.topic_ids)
     topic_ids: set[Uuid] = set()
+    first_epochs = first_leader_epochs(state.deleted_topics.values())
     budget = PARTITIONS_MAX
     for number, wanted in enumerate(command.topics):
         response = result.topics.add(name=wanted.name, topic_id=wanted.topic_id)
@@ -87,27 +89,46 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
         response.partition_count = len(layout.replicas)
         response.replication_factor = layout.replication_factor
         if not command.validate_only:
-            records += _records_of_new_topic(state, wanted, layout)
+            records += _records_of_new_topic(
+                state, wanted, layout, first_epochs.get(wanted.name, 0)
+            )
     return Decision(result, records)
 
 
+def first_leader_epochs(deleted: Iterable[DeletedTopic]) -> dict[str, int]:
+    """The leader epoch with which new partitions begin, by topic name, unless it is 0.
+
+    Epochs continue where a deleted topic of the same name left them. librdkafka ignores a leader
+    whose epoch is below the one that it has seen, even if the topic id differs (its issue 4898).
+    """
+    epochs: dict[str, int] = {}
+    for topic in deleted:
+        if topic.leader_epoch > epochs.get(topic.name, 0):
+            epochs[topic.name] = topic.leader_epoch
+    return epochs
+
+
 def _records_of_new_topic(
-    state: ClusterState, wanted: pb.NewTopic, layout: _Layout
+    state: ClusterState, wanted: pb.NewTopic, layout: _Layout, leader_epoch: int
 ) -> Iterable[Record]:
     yield TopicCreated(wanted.name, wanted.topic_id, is_internal_topic(state, wanted.name))
     if wanted.configs:
         yield ConfigsChanged(TOPIC, wanted.name, dict(wanted.configs))
-    yield from _records_of_new_partitions(state, wanted.topic_id, 0, layout.replicas)
+    yield from _records_of_new_partitions(state, wanted.topic_id, 0, layout.replicas, leader_epoch)
 
 
 def _records_of_new_partitions(
-    state: ClusterState, topic_id: Uuid, first: int, layout: Sequence[tuple[int, ...]]
+    state: ClusterState,
+    topic_id: Uuid,
+    first: int,
+    layout: Sequence[tuple[int, ...]],
+    leader_epoch: int,
 ) -> Iterable[Record]:
     demoted = demoted_brokers(state)
     yield from partition_records(
         topic_id,
         (
-            _new_partition(state, topic_id, first + offset, replicas, demoted)
+            _new_partition(state, topic_id, first + offset, replicas, demoted, leader_epoch)
             for offset, replicas in enumerate(layout)
         ),
     )
@@ -236,10 +257,11 @@ def _new_partition(
     index: int,
     replicas: tuple[int, ...],
     demoted: frozenset[int],
+    leader_epoch: int,
 ) -> PartitionMetadata:
     isr = tuple(broker_id for broker_id in replicas if state.is_active(broker_id))
     return PartitionMetadata(
-        topic_id, index, replicas, isr, possible_leaders(isr, demoted)[0], 0, 0
+        topic_id, index, replicas, isr, possible_leaders(isr, demoted)[0], leader_epoch, 0
     )
 
 
@@ -252,6 +274,7 @@ def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Deci
     result = pb.Result()
     records: list[Record] = []
     budget = PARTITIONS_MAX
+    first_epochs = first_leader_epochs(state.deleted_topics.values()) if names else {}
     for number, wanted in enumerate(command.topics):
         response = result.topics.add(name=wanted.name)
         try:
@@ -268,7 +291,10 @@ def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Deci
         response.partition_count = wanted.count
         response.replication_factor = len(layout[0])
         if not command.validate_only:
-            records += _records_of_new_partitions(state, topic.topic_id, before, layout)
+            leader_epoch = first_epochs.get(topic.name, 0)
+            records += _records_of_new_partitions(
+                state, topic.topic_id, before, layout, leader_epoch
+            )
     return Decision(result, records)
 
 
@@ -279,7 +305,7 @@ def added_partitions(
     _check_budget(count, budget)
     before = len(topic.partitions)
     layout = _grown(state, topic, pb.NewPartitions(count=before + count), seed)
-    return _records_of_new_partitions(state, topic.topic_id, before, layout)
+    return _records_of_new_partitions(state, topic.topic_id, before, layout, leader_epoch=0)
 
 
 def _topic_to_grow(state: ClusterState, wanted: pb.NewPartitions) -> TopicMetadata:

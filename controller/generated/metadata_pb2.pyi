@@ -452,8 +452,11 @@ class DeletedTopicRecord(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     BROKER_IDS_FIELD_NUMBER: _builtins.int
     UNDELETION_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     name: _builtins.str
+    leader_epoch: _builtins.int
+    """The highest of its partitions. 0 below metadata.version 29."""
     @_builtins.property
     def broker_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The brokers that had replicas."""
@@ -469,10 +472,11 @@ class DeletedTopicRecord(_message.Message):
         name: _builtins.str = ...,
         broker_ids: _abc.Iterable[_builtins.int] | None = ...,
         undeletion: Global___Undeletion | None = ...,
+        leader_epoch: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["undeletion", b"undeletion"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["broker_ids", b"broker_ids", "name", b"name", "topic_id", b"topic_id", "undeletion", b"undeletion"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["broker_ids", b"broker_ids", "leader_epoch", b"leader_epoch", "name", b"name", "topic_id", b"topic_id", "undeletion", b"undeletion"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -132,3 +132,36 @@ def test_below_level_27_nothing_is_remembered() -> None:
     topic_id = delete(cluster).topic_id
     assert remembered(cluster) == []
     assert "metadata.version 27" in undelete(cluster, topic_id).message
+
+
+def with_two_failovers(cluster: Cluster) -> None:
+    cluster.topic("t", [1, 2, 3])
+    for broker_id in (1, 2):
+        cluster.fence(broker_id)
+        cluster.unfence(broker_id)
+
+
+@pytest.mark.parametrize("undelete_ms", [0, 100])
+@pytest.mark.parametrize(("level", "leader_epoch"), [(28, 0), (29, 2)])
+def test_a_recreated_topic_continues_the_leader_epochs_from_level_29_on(
+    level: int, leader_epoch: int, undelete_ms: int
+) -> None:
+    cluster = Cluster(3, level=level)
+    with_two_failovers(cluster)
+    assert cluster.partition().leader_epoch == 2
+    delete(cluster, undelete_ms=undelete_ms)
+    cluster.state, _ = decode_snapshot(encode_snapshot(cluster.state, 1))
+    cluster.topic("t", [1, 2, 3])
+    cluster.topic("other", [1, 2, 3])
+    more = pb.CreatePartitions(topics=[pb.NewPartitions(name="t", count=2)])
+    cluster.do(create_partitions=more)
+    assert [cluster.partition("t", index).leader_epoch for index in (0, 1)] == [leader_epoch] * 2
+    assert cluster.partition("other").leader_epoch == 0
+
+
+def test_an_undeleted_topic_continues_the_leader_epochs_of_a_later_topic_of_its_name() -> None:
+    cluster, topic_id = deleted_topic()
+    with_two_failovers(cluster)
+    delete(cluster)
+    undelete(cluster, topic_id)
+    assert cluster.partition().leader_epoch == 2

@@ -128,6 +128,7 @@ SINCE = {
                     pb.AlterAccount.DESCRIPTOR,
                 )
                 for field in kind.fields
+                if (kind.name, field.name) != ("DeletedTopicRecord", "leader_epoch")
             ),
             "Command.alter_account",
             "BrokerRecord.marked_epoch",
@@ -162,6 +163,7 @@ SINCE = {
             ),
         }
     ),
+    29: frozenset({"DeletedTopicRecord.leader_epoch"}),
 }
 """Fields of later levels. Add a new field to its level here; it may not be set below that."""
 SINCE_26 = frozenset(
