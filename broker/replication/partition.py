@@ -223,18 +223,20 @@ class Partition(Replica):
             self.missed_markers = waiting
             raise
 
-    def begin_admission(self, producer_id: int, producer_epoch: int) -> Admission | None:
+    def begin_admission(
+        self, producer_id: int, producer_epoch: int, *, even_if_open: bool = False
+    ) -> Admission | None:
         """Register that a producer's transaction is about to be verified with its coordinator.
 
         The transaction could end while the coordinator's response is on its way. To detect that,
         pass the result to `is_admitted` before appending. Always call `end_admission` afterwards.
 
-        Return None if the transaction is already open in this partition, and so needs no check.
-        Raises NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
+        Return None if the transaction is already open in this partition, and so needs no check,
+        unless `even_if_open`. Raises NOT_LEADER_OR_FOLLOWER or KAFKA_STORAGE_ERROR.
         """
         self._check_leads()
         self.write_missed_markers()
-        if self.usable_log.producers.has_open(producer_id, producer_epoch):
+        if self.usable_log.producers.has_open(producer_id, producer_epoch) and not even_if_open:
             return None
         admission = Admission(producer_id, self.leader_epoch)
         self._admissions.add(admission)

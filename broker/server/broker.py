@@ -235,6 +235,7 @@ class Broker:
             mirror=self.mirror,
         )
         self.services.topic_creation.size = settings.automatic_topic_size()
+        self.transactions.on_offsets_sent = self.services.awaited_offsets.forget
         self.services.topic_creation.mirrored = self.mirror.reserved_among
         if self.archive is not None:
             reservations = self.archive.restorer.reservations

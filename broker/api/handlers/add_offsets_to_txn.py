@@ -3,13 +3,15 @@
 2   PRODUCER_FENCED (KIP-588) instead of INVALID_PRODUCER_EPOCH
 
 The group's partition of __consumer_offsets is added to the transaction, so that it also receives
-the marker.
+the marker. A producer of librdkafka that then sends no offsets is woken (librdkafka.py).
 """
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
+from broker.api.handlers.librdkafka import is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.coordinators.runtime.internal_topic import TOPIC
@@ -39,7 +41,16 @@ async def handle(
     except ProtocolError as error:
         code = fenced_code(error.code, is_new=context.api_version >= 2)
         return AddOffsetsToTxnResponse(error_code=int(code))
+    session = context.session
+    if codes[0] is ErrorCode.NONE and is_librdkafka(session) and services.admissions.verifies:
+        has_coordinator = partial(_has_coordinator, services, request.group_id)
+        services.awaited_offsets.expect(request.transactional_id, session, has_coordinator)
     return AddOffsetsToTxnResponse(error_code=int(codes[0]))
+
+
+def _has_coordinator(services: BrokerServices, group_id: str) -> bool:
+    partition = services.groups.partition_of(group_id)
+    return partition is not None and partition.leader_id is not None
 
 
 HANDLER = HandlerSpec(

@@ -9,6 +9,8 @@
 
 A partition without a committed offset has offset -1 and no error. The same holds if the offset was
 committed for a deleted topic of the same name.
+
+librdkafka gets more than the error, so that it asks again (`_make_librdkafka_retry`).
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from collections.abc import AsyncIterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from broker.api.handlers.librdkafka import OFFSET_STORED, is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
@@ -47,6 +50,7 @@ if TYPE_CHECKING:
 _MANY_GROUPS: Final = 8
 _BY_ID: Final = 10
 _NO_OFFSET: Final = -1
+_PASSING: Final = (ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
@@ -66,12 +70,18 @@ def handle(
         _name_topics(services, version, group)
     if len(groups) == 1:
         group = groups[0]
+
+        def respond(entry: OffsetFetchResponseGroup) -> OffsetFetchResponse:
+            if version >= 2 and is_librdkafka(context.session):
+                _make_librdkafka_retry(group, entry)
+            return _response(version, [entry])
+
         return respond_when_done(
             _fetch(services, group),
-            lambda fetched: _response(
-                version, [_fetched(services, version, group, fetched, stable, may_describe)]
+            lambda fetched: respond(
+                _fetched(services, version, group, fetched, stable, may_describe)
             ),
-            partial(fail, request, version),
+            lambda code, _: respond(_failed(group, version, code)),
         )
     outcomes = outcomes_of(groups, partial(_fetch, services))
     return _respond_to_many(services, version, outcomes, stable, may_describe)
@@ -214,18 +224,40 @@ def _failed(
         code = ErrorCode.NOT_COORDINATOR
     if version >= 2 or group.topics is None:
         return OffsetFetchResponseGroup(group.group_id, [], int(code))
-    topics = [
+    return OffsetFetchResponseGroup(group.group_id, _each_failed(group, int(code)), int(code))
+
+
+def _each_failed(group: OffsetFetchRequestGroup, code: int) -> list[OffsetFetchResponseTopics]:
+    return [
         OffsetFetchResponseTopics(
             requested.name,
             requested.topic_id,
             [
-                OffsetFetchResponsePartitions(index, _NO_OFFSET, -1, "", int(code))
+                OffsetFetchResponsePartitions(index, _NO_OFFSET, -1, "", code)
                 for index in paced(requested.partition_indexes)
             ],
         )
-        for requested in group.topics
+        for requested in paced(group.topics or ())
     ]
-    return OffsetFetchResponseGroup(group.group_id, topics, int(code))
+
+
+def _make_librdkafka_retry(group: OffsetFetchRequestGroup, entry: OffsetFetchResponseGroup) -> None:
+    """Change the response so that librdkafka asks again for each offset that it has not received.
+
+    After NOT_COORDINATOR, librdkafka finds the new coordinator but does not repeat the request, and
+    never reads these partitions (its issue 5586). It does repeat it if a partition has
+    UNSTABLE_OFFSET_COMMIT. The response therefore has both errors.
+
+    If its assignment has changed meanwhile, librdkafka continues at the offset of such a partition
+    despite the error. With -1, it would apply auto.offset.reset, and skip or repeat records.
+    """
+    unstable = int(ErrorCode.UNSTABLE_OFFSET_COMMIT)
+    if entry.error_code in _PASSING:
+        entry.topics = _each_failed(group, unstable)
+    for topic in entry.topics:
+        for partition in paced(topic.partitions):
+            if partition.error_code == unstable:
+                partition.committed_offset = OFFSET_STORED
 
 
 def _response(version: int, groups: list[OffsetFetchResponseGroup]) -> OffsetFetchResponse:

@@ -11,6 +11,7 @@ from broker.api.discovery.departures import Departures
 from broker.api.discovery.metadata_responses import MetadataResponses
 from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.handlers.deadlines import Deadlines
+from broker.api.handlers.librdkafka import AwaitedOffsets
 from broker.api.handlers.refused_batches import RefusedBatches
 from broker.api.security.authorizer import AllowAll, Authorizer
 from broker.api.security.cut_off_effects import CutOffEffects
@@ -95,6 +96,7 @@ class BrokerServices:
     errors: ErrorCounts = field(default_factory=ErrorCounts)
     deadlines: Deadlines = field(default_factory=Deadlines)
     refused_batches: RefusedBatches = field(default_factory=RefusedBatches)
+    awaited_offsets: AwaitedOffsets = field(default_factory=AwaitedOffsets)
     authorizer: Authorizer = field(default_factory=AllowAll)
     cut_off_effects: CutOffEffects = field(default_factory=CutOffEffects)
     guesses: Guesses = field(default_factory=Guesses)

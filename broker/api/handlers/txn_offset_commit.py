@@ -6,7 +6,8 @@
 6   topics by id; GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH for ILLEGAL_GENERATION (KIP-1319)
 
 Below version 5, AddOffsetsToTxn adds the partition, and this request verifies it (KIP-890).
-Otherwise, an offset could stay pending for ever, because no marker would reach it.
+Otherwise, an offset could stay pending for ever, because no marker would reach it. For librdkafka,
+every request is verified and not only a transaction's first: `AwaitedOffsets` waits for that.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from broker.api.handlers.librdkafka import is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit
@@ -77,19 +79,19 @@ def handle(
         offsets=tuple(offsets),
         is_old=not by_id,
     )
-    return _respond(services, request, committing, codes, version)
+    return _respond(services, context, request, committing, codes)
 
 
 async def _respond(
     services: BrokerServices,
+    context: RequestContext,
     request: TxnOffsetCommitRequest,
     committing: CommitRequest,
     codes: list[ErrorCode | None],
-    version: int,
 ) -> TxnOffsetCommitResponse:
     respond = partial(_response, request)
     try:
-        committed = await _commit(services, request, committing, version)
+        committed = await _commit(services, context, request, committing)
     except ProtocolError as error:
         return respond([error.code] * len(codes))
     results = iter(committed)
@@ -98,32 +100,38 @@ async def _respond(
 
 async def _commit(
     services: BrokerServices,
+    context: RequestContext,
     request: TxnOffsetCommitRequest,
     committing: CommitRequest,
-    version: int,
 ) -> list[ErrorCode]:
     groups = services.groups
     where = await groups.wait_partition(request.group_id)
-    await _wait_admitted(services, request, (TOPIC, where.index), version)
+    await _wait_admitted(services, context, request, (TOPIC, where.index))
     return await groups.commit_in_transaction(
         committing, request.producer_id, request.producer_epoch
     )
 
 
 async def _wait_admitted(
-    services: BrokerServices, request: TxnOffsetCommitRequest, key: TopicPartition, version: int
+    services: BrokerServices,
+    context: RequestContext,
+    request: TxnOffsetCommitRequest,
+    key: TopicPartition,
 ) -> None:
     """Return once the group's partition is known to be part of the transaction.
 
     If a marker arrives meanwhile, the coordinator's response does not count, and the coordinator is
     asked again. Mostly, it is the marker of the previous transaction.
     """
+    version, even_if_open = context.api_version, is_librdkafka(context.session)
     for _ in range(ATTEMPTS_MAX):
         try:
             partition = services.replicas.partition(*key)
             if not services.admissions.verifies and version < _IMPLICIT:
                 return
-            admission = partition.begin_admission(request.producer_id, request.producer_epoch)
+            admission = partition.begin_admission(
+                request.producer_id, request.producer_epoch, even_if_open=even_if_open
+            )
         except ProtocolError as error:
             # After an error about a leader, clients do not look for the group's coordinator again.
             raise translate(error) from error

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol
 
+from broker.coordinators.runtime.internal_topic import TOPIC as OFFSETS_TOPIC
 from broker.coordinators.runtime.internal_topic import InternalTopic, TopicCreator
 from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
@@ -107,6 +108,8 @@ class TransactionCoordinator:
         )
         self._router = Router(self.topic, self.runtime, node_id)
         self._sender = MarkerSender(channel, metadata, note_missed)
+        self.on_offsets_sent: Callable[[str], None] = lambda transactional_id: None
+        """Called when a group's coordinator asks about the offsets of a transaction."""
         self._decided = asyncio.Event()
         self.commit_hold = CommitHold(self.runtime, self._decided.set)
         self._looking: set[int] = set()
@@ -209,6 +212,8 @@ class TransactionCoordinator:
         verify_only: bool,
     ) -> asyncio.Future[list[ErrorCode]]:
         """Serves the request of a partition's leader (KIP-890); see TransactionGate."""
+        if any(topic == OFFSETS_TOPIC for topic, _ in partitions):
+            self.on_offsets_sent(transactional_id)
         return self.add_partitions(
             transactional_id,
             ProducerIdentity(producer_id, producer_epoch),

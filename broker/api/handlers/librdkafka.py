@@ -1,0 +1,72 @@
+"""What the broker does only for librdkafka, to keep known bugs of that client from stalling it.
+
+docs/develop/clients.md describes the bugs for users. Other clients get none of this.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from broker.api.security.session import Session
+
+OFFSET_STORED: Final = -1000
+"""librdkafka's RD_KAFKA_OFFSET_STORED: "ask the coordinator for the offset"."""
+OFFSETS_WAIT_MS: Final = 1_000
+OFFSETS_WAITS_MAX: Final = 60
+
+
+def is_librdkafka(session: Session) -> bool:
+    """Whether the client's ApiVersions named librdkafka, or a library that wraps it."""
+    software = session.client_software
+    return "rdkafka" in software or software.startswith("confluent-kafka-")
+
+
+class AwaitedOffsets:
+    """Wakes producers that announced offsets with AddOffsetsToTxn, and never send them.
+
+    librdkafka caches the group's coordinator. If that broker has left the metadata meanwhile, the
+    producer waits for a connection that it has discarded, and ignores its time-out (its issues 5456
+    and 5511). It looks for the coordinator again only when one of its connections opens or closes.
+
+    The transaction's coordinator knows whether the offsets were sent, because the group's
+    coordinator verifies them with it (KIP-890). If that does not happen within OFFSETS_WAIT_MS, it
+    closes the producer's connection. A producer that was only slow connects again, and continues.
+    """
+
+    __slots__ = ("_timers",)
+
+    def __init__(self) -> None:
+        self._timers: dict[str, asyncio.TimerHandle] = {}
+        """By transactional id."""
+
+    def expect(
+        self,
+        transactional_id: str,
+        session: Session,
+        has_coordinator: Callable[[], bool],
+        waits_left: int = OFFSETS_WAITS_MAX,
+    ) -> None:
+        """The woken producer gives up its search after a moment. The connection therefore stays
+        open until the group `has_coordinator`, for `waits_left` periods at most."""
+
+        def wake() -> None:
+            del self._timers[transactional_id]
+            if waits_left > 1 and not has_coordinator():
+                self.expect(transactional_id, session, has_coordinator, waits_left - 1)
+            else:
+                session.end(
+                    "librdkafka has not sent the offsets of its transaction; a new connection "
+                    "makes it look for the group's coordinator again"
+                )
+
+        self.forget(transactional_id)
+        loop = asyncio.get_running_loop()
+        self._timers[transactional_id] = loop.call_later(OFFSETS_WAIT_MS / 1000, wake)
+
+    def forget(self, transactional_id: str) -> None:
+        """The offsets have reached the group's coordinator."""
+        if (timer := self._timers.pop(transactional_id, None)) is not None:
+            timer.cancel()
