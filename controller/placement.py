@@ -7,18 +7,24 @@ partition uses least so far. After each full turn of the ring, the walk starts o
 on, so that different brokers share the load of a dead one. Fenced brokers are used only if there
 are not enough live ones, and never as the first replica.
 
+`place_replicas` is only this walk, and applies below level 29. `place_evenly` also counts what each
+broker has of the topic, so that racks of different sizes and added partitions get even shares too.
+
 Pure, and the same on every controller, because it uses only integer arithmetic on the seed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from ottla.core.errors import ErrorCode, ProtocolError
 
 _MASK: Final = 2**64 - 1
+_PASSES_MAX: Final = 3
+"""How often all new followers are checked for a better broker. It bounds the work of a decision."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +49,58 @@ def place_replicas(
 
     INVALID_REPLICATION_FACTOR if there are fewer brokers than replicas, or no broker is live.
     """
+    live, fenced = _rings(brokers, replication_factor, seed)
+    start = _mix(seed ^ len(live)) % len(live) + first_partition
+    return [
+        _walk(live, _rotated(fenced, step), step, step // len(live), replication_factor)
+        for step in range(start, start + partition_count)
+    ]
+
+
+def place_evenly(
+    brokers: Sequence[UsableBroker],
+    *,
+    existing: Sequence[tuple[int, ...]],
+    partition_count: int,
+    replication_factor: int,
+    seed: int,
+) -> list[tuple[int, ...]]:
+    """Replicas of `partition_count` partitions that follow the `existing` ones, leaders first.
+
+    The errors are those of `place_replicas`.
+    """
+    live, fenced = _rings(brokers, replication_factor, seed)
+    start = _mix(seed ^ len(live)) % len(live)
+    led = Counter(replicas[0] for replicas in existing)
+    layout = []
+    for number in range(partition_count):
+        step = start + number
+        at = min(range(step, step + len(live)), key=lambda n: led[live[n % len(live)].broker_id])
+        # The shift changes only after a full turn. Each turn then gives equal racks equal shares.
+        shift = (len(existing) + number) // len(live)
+        layout.append(_walk(live, _rotated(fenced, step), at, shift, replication_factor))
+        led[layout[-1][0]] += 1
+    return _with_even_followers(layout, existing, live)
+
+
+def with_even_first_replicas(layout: Iterable[tuple[int, ...]]) -> list[tuple[int, ...]]:
+    """The same replicas, in an order that makes each broker the preferred leader equally often.
+
+    That includes fenced brokers. Another replica leads until they return.
+    """
+    led: Counter[int] = Counter()
+    ordered = []
+    for replicas in layout:
+        first = min(replicas, key=led.__getitem__)
+        led[first] += 1
+        ordered.append((first, *(other for other in replicas if other != first)))
+    return ordered
+
+
+def _rings(
+    brokers: Sequence[UsableBroker], replication_factor: int, seed: int
+) -> tuple[list[UsableBroker], list[UsableBroker]]:
+    """The ring of the live brokers, and that of the fenced ones."""
     if replication_factor > len(brokers):
         raise ProtocolError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
@@ -55,23 +113,21 @@ def place_replicas(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             "no broker is live, so none could lead a partition: wait until one has started",
         )
-    fenced = _ring([broker for broker in brokers if not broker.live], seed)
-    offset = _mix(seed ^ len(live)) % len(live)
-    return [
-        _place(live, fenced, offset + first_partition + number, replication_factor)
-        for number in range(partition_count)
-    ]
+    return live, _ring([broker for broker in brokers if not broker.live], seed)
 
 
-def _place(
-    live: list[UsableBroker], fenced: list[UsableBroker], turn: int, replication_factor: int
+def _walk(
+    live: list[UsableBroker],
+    fenced: list[UsableBroker],
+    at: int,
+    shift: int,
+    replication_factor: int,
 ) -> tuple[int, ...]:
-    at = turn % len(live)
-    leader = live[at]
-    others = live[at + 1 :] + live[:at]
+    """The broker `at` this place of the ring leads. The walk skips `shift` brokers after it."""
+    leader, *others = _rotated(live, at)
     chosen = [leader]
     uses = {leader.rack: 1}
-    for candidates in (_rotated(others, turn // len(live)), _rotated(fenced, turn)):
+    for candidates in (_rotated(others, shift), list(fenced)):
         while candidates and len(chosen) < replication_factor:
             # min() returns the first of equal candidates, so the order of the walk decides between
             # them. A broker without a rack counts as a rack of its own.
@@ -80,6 +136,46 @@ def _place(
             chosen.append(best)
             uses[best.rack] = uses.get(best.rack, 0) + 1
     return tuple(broker.broker_id for broker in chosen)
+
+
+def _with_even_followers(
+    layout: list[tuple[int, ...]], existing: Sequence[tuple[int, ...]], live: list[UsableBroker]
+) -> list[tuple[int, ...]]:
+    """Move followers to brokers with at least two replicas fewer, if the racks stay as spread."""
+    racks = {broker.broker_id: broker.rack for broker in live}
+    if not layout or len(layout[0]) >= len(live):
+        return layout  # every live broker has every partition
+    held = Counter(broker_id for replicas in (*existing, *layout) for broker_id in replicas)
+    partitions = [list(replicas) for replicas in layout]
+    for _ in range(_PASSES_MAX):
+        is_settled = True
+        for replicas in partitions:
+            for place, follower in enumerate(replicas[1:], 1):
+                better = _emptier_broker(follower, replicas, racks, held)
+                if better is not None:
+                    replicas[place] = better
+                    held[follower] -= 1
+                    held[better] += 1
+                    is_settled = False
+        if is_settled:
+            break
+    return [tuple(replicas) for replicas in partitions]
+
+
+def _emptier_broker(
+    follower: int, replicas: list[int], racks: dict[int, str | None], held: Counter[int]
+) -> int | None:
+    """The broker with the fewest replicas that can replace `follower`, if that evens the shares."""
+    used = [racks[other] for other in replicas if other != follower and racks[other] is not None]
+    held_max, uses_max = held[follower] - 2, used.count(racks[follower])
+    candidates = (
+        broker_id
+        for broker_id, rack in racks.items()
+        if held[broker_id] <= held_max
+        and broker_id not in replicas
+        and used.count(rack) <= uses_max
+    )
+    return min(candidates, key=held.__getitem__, default=None)
 
 
 def _rotated(brokers: list[UsableBroker], by: int) -> list[UsableBroker]:

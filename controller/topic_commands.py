@@ -12,8 +12,13 @@ from typing import Final
 from controller.decision import Decision, shown_ids
 from controller.demotion import demoted_brokers, drained_brokers, possible_leaders
 from controller.generated import metadata_pb2 as pb
-from controller.placement import UsableBroker, place_replicas
-from controller.rules import is_internal_topic, newer_settings_fault
+from controller.placement import (
+    UsableBroker,
+    place_evenly,
+    place_replicas,
+    with_even_first_replicas,
+)
+from controller.rules import is_internal_topic, newer_settings_fault, rules_of
 from controller.state import (
     TOPIC,
     ClusterState,
@@ -195,7 +200,12 @@ def _layout(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             "Replication factor must be larger than 0, or -1 to use the default value.",
         )
-    return _Layout(_placed(state, 0, count, factor, seed))
+    layout = _placed(state, (), count, factor, seed)
+    lacks_brokers = not all(map(state.is_active, layout[0]))
+    if lacks_brokers and is_internal_topic(state, wanted.name) and rules_of(state) >= 29:
+        # Otherwise a broker that is absent at the first use would never become a coordinator.
+        layout = with_even_first_replicas(layout)
+    return _Layout(layout)
 
 
 def _check_budget(count: int, budget: int) -> None:
@@ -208,15 +218,25 @@ def _check_budget(count: int, budget: int) -> None:
 
 
 def _placed(
-    state: ClusterState, first: int, count: int, factor: int, seed: int
+    state: ClusterState, existing: Sequence[PartitionMetadata], count: int, factor: int, seed: int
 ) -> list[tuple[int, ...]]:
     """Drained brokers receive replicas only if the other brokers are too few."""
     brokers = [UsableBroker(b.broker_id, b.rack, b.active) for b in state.brokers.values()]
     drained = drained_brokers(state)
     others = [broker for broker in brokers if broker.broker_id not in drained]
-    return place_replicas(
-        others if len(others) >= factor and any(broker.live for broker in others) else brokers,
-        first_partition=first,
+    if len(others) >= factor and any(broker.live for broker in others):
+        brokers = others
+    if rules_of(state) < 29:
+        return place_replicas(
+            brokers,
+            first_partition=len(existing),
+            partition_count=count,
+            replication_factor=factor,
+            seed=seed,
+        )
+    return place_evenly(
+        brokers,
+        existing=[partition.target_replicas for partition in existing],
         partition_count=count,
         replication_factor=factor,
         seed=seed,
@@ -340,7 +360,7 @@ def _grown(
     before = len(topic.partitions)
     factor = len(topic.partitions[0].target_replicas)
     if not wanted.assigned:
-        return _placed(state, before, wanted.count - before, factor, seed)
+        return _placed(state, topic.partitions, wanted.count - before, factor, seed)
     if len(wanted.assignments) != wanted.count - before:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
