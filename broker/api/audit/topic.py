@@ -153,18 +153,21 @@ class AuditTopic:
                 raise ProtocolError(result.code, result.message)
 
     def _choose(self, count: int) -> list[int]:
-        """This broker and the next ones by their ids, so that brokers share the work."""
+        """This broker and the next ones by their ids, so that brokers share the work.
+
+        Brokers that are down or drained are chosen only if the others are too few.
+        """
         brokers = self._metadata.state.brokers.values()
         drained = drained_brokers(self._metadata.state)
         others = sorted(
-            (one.broker_id in drained, one.broker_id <= self._node_id, one.broker_id)
+            (one.broker_id in drained, one.fenced, one.broker_id <= self._node_id, one.broker_id)
             for one in brokers
-            if not one.fenced and one.broker_id != self._node_id
+            if one.broker_id != self._node_id
         )
         if len(others) + 1 < count:
             raise ProtocolError(
                 ErrorCode.INVALID_REPLICATION_FACTOR,
-                f"it needs {count} brokers, but {len(others) + 1} are running",
+                f"it needs {count} brokers, but {len(others) + 1} are registered",
             )
         return [self._node_id, *(broker_id for *_, broker_id in others[: count - 1])]
 

@@ -1,4 +1,7 @@
-"""Creates a coordinator's topic on first use, never with fewer replicas than configured."""
+"""Creates a coordinator's topic on first use, never with fewer replicas than configured.
+
+A broker that is registered but down counts, as for any topic. Its replicas catch up later.
+"""
 
 from __future__ import annotations
 
@@ -114,12 +117,12 @@ class InternalTopic:
         return topic
 
     async def _create(self) -> None:
-        brokers = [b for b in self._metadata.state.brokers.values() if not b.fenced]
+        brokers = self._metadata.state.brokers
         if len(brokers) < self._replication_factor:
             raise ProtocolError(
                 ErrorCode.COORDINATOR_NOT_AVAILABLE,
                 f"{self.name} needs {self._replication_factor} brokers, but {len(brokers)} are "
-                f"running: start more, or set {self._replication_setting}",
+                f"registered: start more, or set {self._replication_setting}",
             )
         wanted = NewTopic(
             self.name,

@@ -192,13 +192,23 @@ async def test_a_batch_has_a_bound() -> None:
 @on_virtual_time
 async def test_too_few_brokers_and_a_refusal_are_errors() -> None:
     cluster = Cluster()
-    cluster.brokers[1].fenced = cluster.brokers[3].fenced = True
-    with pytest.raises(ProtocolError, match="needs 2 brokers, but 1 are running"):
+    del cluster.brokers[1], cluster.brokers[3]
+    with pytest.raises(ProtocolError, match="needs 2 brokers, but 1 are registered"):
         await cluster.topic.write([b"a\n"])
     cluster = Cluster()
     cluster.code = ErrorCode.POLICY_VIOLATION
     with pytest.raises(ProtocolError, match="POLICY_VIOLATION"):
         await cluster.topic.write([b"a\n"])
+
+
+@on_virtual_time
+async def test_a_broker_that_is_down_gets_a_replica_only_if_the_others_are_too_few() -> None:
+    for down, replicas in (([3], (2, 1)), ([1, 3], (2, 3))):
+        cluster = Cluster()
+        for broker_id in down:
+            cluster.brokers[broker_id].fenced = True
+        await cluster.topic.write([b"entry"])
+        assert cluster.layout[-1] == replicas
 
 
 @on_virtual_time

@@ -74,11 +74,11 @@ def test_no_coordinator_at_the_moment(version: int) -> None:
 @in_loop
 async def test_too_few_brokers_for_the_topic_is_told_in_a_sentence() -> None:
     cluster = GroupCluster()
-    fence(cluster, 2)
+    del cluster.metadata.state.brokers[2]
     code, _, _, _, message = await find(cluster, 1)
     assert code == ErrorCode.COORDINATOR_NOT_AVAILABLE
     assert message == (
-        "__consumer_offsets needs 3 brokers, but 2 are running: start more, or set "
+        "__consumer_offsets needs 3 brokers, but 2 are registered: start more, or set "
         "offsets.topic.replication.factor"
     )
 

@@ -78,10 +78,17 @@ async def test_many_who_ask_share_one_creation() -> None:
 
 
 @in_loop
-async def test_never_with_fewer_replicas() -> None:
+async def test_a_broker_that_is_down_counts_for_the_replicas() -> None:
     cluster = Cluster(brokers=3)
     cluster.brokers[0].fenced = True
-    with pytest.raises(ProtocolError, match="needs 3 brokers, but 2 are running") as raised:
+    await topic_of(cluster).ensure()
+    assert [made.replication_factor for made in cluster.calls] == [3]
+
+
+@in_loop
+async def test_a_cluster_that_is_starting_never_creates_it_with_fewer_replicas() -> None:
+    cluster = Cluster(brokers=2)
+    with pytest.raises(ProtocolError, match="needs 3 brokers, but 2 are registered") as raised:
         await topic_of(cluster).ensure()
     assert raised.value.code is ErrorCode.COORDINATOR_NOT_AVAILABLE
     assert cluster.calls == []
