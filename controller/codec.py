@@ -114,6 +114,8 @@ def _fill_partition(message: pb.PartitionRecord, partition: PartitionMetadata) -
         message.unmatched_replicas.extend(partition.unmatched_replicas)
     if partition.move_reason:
         message.move_reason = partition.move_reason
+    if partition.last_leader_id is not None:
+        message.last_leader_id = partition.last_leader_id
 
 
 _MOVE_REASONS = tuple(MoveReason)
@@ -145,6 +147,7 @@ def partition_from_message(
         tuple(map(_held_in_from_message, message.held_in[:])),
         tuple(message.unmatched_replicas[:]),
         _MOVE_REASONS[message.move_reason],
+        message.last_leader_id if message.HasField("last_leader_id") else None,
     )
 
 

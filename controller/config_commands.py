@@ -184,6 +184,7 @@ def _rules(state: ClusterState, values: Values) -> ElectionRules:
         int(values[MIN_INSYNC_REPLICAS]),
         values[UNCLEAN_LEADER_ELECTION].strip().lower() == "true",
         notes_unmatched=rules_of(state) >= 27,
+        notes_last_leader=rules_of(state) >= 29,
     )
 
 

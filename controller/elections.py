@@ -99,6 +99,8 @@ class ElectionRules:
     unclean_allowed: bool
     notes_unmatched: bool = True
     """Whether partitions have `unmatched_replicas`: from level 27 on."""
+    notes_last_leader: bool = True
+    """Whether partitions have `last_leader_id`: from level 29 on."""
     loss_accepted: bool = False
     """Set only by an operator's command, from level 27 on."""
 
@@ -108,6 +110,7 @@ class ElectionRules:
             state.min_insync_replicas(topic_name),
             state.unclean_election_allowed(topic_name),
             notes_unmatched=rules_of(state) >= 27,
+            notes_last_leader=rules_of(state) >= 29,
         )
 
 
@@ -151,10 +154,20 @@ def elect(
         full_replicas=unable.full,
         held_in=tuple(one for one in partition.held_in if one.broker_id not in elected.isr),
         unmatched_replicas=tuple(r for r in unmatched if r not in elected.isr),
+        last_leader_id=_last_leader(partition, elected, rules),
     )
     if changed == partition:
         return partition
     return one_step_on(partition, completed(changed, electorate, rules))
+
+
+def _last_leader(
+    partition: PartitionMetadata, elected: Elected, rules: ElectionRules
+) -> int | None:
+    if elected.leader_id is not None or not rules.notes_last_leader:
+        return None
+    last = partition.last_leader_id if partition.leader_id is None else partition.leader_id
+    return last if last in partition.replicas else None
 
 
 # ---- the ladder
@@ -285,13 +298,16 @@ def _least_loss(candidates: Candidates, rules: ElectionRules) -> Elected | None:
 
 
 def _longest(candidates: Candidates) -> int:
-    """The replica that reported the highest (last epoch, log end offset)."""
+    """The replica that reported the highest (last epoch, log end offset). Among equal logs, the
+    last leader wins as in Kafka, unless its directory is missing."""
     partition = candidates.partition
+    favoured = {partition.last_leader_id} - partition.without_directory
     longest = max(
         candidates.log_ends,
         key=lambda end: (
             end.last_epoch,
             end.log_end_offset,
+            end.broker_id in favoured,
             -partition.replicas.index(end.broker_id),
         ),
     )

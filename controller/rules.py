@@ -15,8 +15,9 @@ what it could:
         tiered topics, groups of users and cut-offs
     28  replicas that repair each other's batches, and that agree on what compaction removes,
         healing, drained brokers, cut-offs of email addresses that ignore case, mirrors
-    29  version 5 of voter.mark, assignment intervals that change at run time,
-        leader epochs that continue those of a deleted topic of the same name
+    29  even placement of replicas, the last leader of a partition without a leader, assignment
+        intervals that change at run time, leader epochs that continue those of a deleted topic of
+        the same name
 
 A new cluster begins at the latest level. An existing one keeps its level until somebody finalizes a
 higher one with UpdateFeatures. The active controller proposes that only while every node supports

@@ -10,6 +10,7 @@ Invariants of every partition (tests/property/test_cluster_state.py checks them)
     elr is empty when |isr| >= required_in_sync(min.insync.replicas)  (KIP-966)
     adding_replicas and removing_replicas are disjoint parts of replicas, not all of it; while there
     are any, not all other replicas are in the isr
+    last_leader_id is None, or a replica of a partition without a leader
     move_reason is NONE without a reassignment
     offline_replicas are in neither isr nor elr
     held_in and unmatched_replicas name only replicas outside the isr
@@ -175,6 +176,8 @@ class PartitionMetadata(_Numerous):
     whole log if the leader lacks any part of it (SAFETY.md, rule 22)."""
     move_reason: MoveReason = MoveReason.NONE
     """NONE for the reassignment of a user. Brokers throttle all others."""
+    last_leader_id: int | None = None
+    """The replica that led last, while the partition has no leader. From level 29 on."""
 
     @property
     def without_directory(self) -> frozenset[int]:

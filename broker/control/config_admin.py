@@ -138,12 +138,18 @@ class FeatureAdmin:
         ProtocolError INVALID_UPDATE_VERSION, INVALID_REQUEST, REQUEST_TIMED_OUT.
         """
         self._check_following(wanted)
+        for name, level, _ in wanted:
+            if IMPLIED.get(name, level) != level:
+                raise ProtocolError(
+                    ErrorCode.INVALID_UPDATE_VERSION,
+                    f"{name} is always {IMPLIED[name]} and cannot be set to {level}",
+                )
         command = pb.Command(
             update_features=pb.UpdateFeatures(
                 updates=[
                     pb.FeatureUpdate(name=name, level=level, downgrade=downgrade)
                     for name, level, downgrade in paced(wanted)
-                    if name not in FOLLOWING and (downgrade or IMPLIED.get(name) != level)
+                    if name not in FOLLOWING and name not in IMPLIED
                 ],
                 validate_only=validate_only,
             )

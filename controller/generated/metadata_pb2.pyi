@@ -644,6 +644,7 @@ class PartitionRecord(_message.Message):
     HELD_IN_FIELD_NUMBER: _builtins.int
     UNMATCHED_REPLICAS_FIELD_NUMBER: _builtins.int
     MOVE_REASON_FIELD_NUMBER: _builtins.int
+    LAST_LEADER_ID_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Empty inside a PartitionsRecord, which names the topic."""
     index: _builtins.int
@@ -652,6 +653,8 @@ class PartitionRecord(_message.Message):
     partition_epoch: _builtins.int
     move_reason: _builtins.int
     """MoveReason in controller/state.py. From level 28 on."""
+    last_leader_id: _builtins.int
+    """The replica that led last, while the partition has no leader. From level 29 on."""
     @_builtins.property
     def replicas(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
@@ -706,13 +709,19 @@ class PartitionRecord(_message.Message):
         held_in: _abc.Iterable[Global___HeldIn] | None = ...,
         unmatched_replicas: _abc.Iterable[_builtins.int] | None = ...,
         move_reason: _builtins.int = ...,
+        last_leader_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "last_leader_id", b"last_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "adding_replicas", b"adding_replicas", "elr", b"elr", "full_replicas", b"full_replicas", "held_in", b"held_in", "index", b"index", "isr", b"isr", "last_known_elr", b"last_known_elr", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "log_ends", b"log_ends", "move_reason", b"move_reason", "offline_replicas", b"offline_replicas", "partition_epoch", b"partition_epoch", "removing_replicas", b"removing_replicas", "replicas", b"replicas", "topic_id", b"topic_id", "unmatched_replicas", b"unmatched_replicas"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id", "_leader_id", b"_leader_id", "adding_replicas", b"adding_replicas", "elr", b"elr", "full_replicas", b"full_replicas", "held_in", b"held_in", "index", b"index", "isr", b"isr", "last_known_elr", b"last_known_elr", "last_leader_id", b"last_leader_id", "leader_epoch", b"leader_epoch", "leader_id", b"leader_id", "log_ends", b"log_ends", "move_reason", b"move_reason", "offline_replicas", b"offline_replicas", "partition_epoch", b"partition_epoch", "removing_replicas", b"removing_replicas", "replicas", b"replicas", "topic_id", b"topic_id", "unmatched_replicas", b"unmatched_replicas"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__last_leader_id: _TypeAlias = _typing.Literal["last_leader_id"]  # noqa: Y015
+    _WhichOneofArgType__last_leader_id: _TypeAlias = _typing.Literal["_last_leader_id", b"_last_leader_id"]  # noqa: Y015
     _WhichOneofReturnType__leader_id: _TypeAlias = _typing.Literal["leader_id"]  # noqa: Y015
     _WhichOneofArgType__leader_id: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last_leader_id) -> _WhichOneofReturnType__last_leader_id | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__leader_id) -> _WhichOneofReturnType__leader_id | None: ...
 
 Global___PartitionRecord: _TypeAlias = PartitionRecord  # noqa: Y015

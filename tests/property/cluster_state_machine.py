@@ -554,7 +554,9 @@ class ClusterMachine(RuleBasedStateMachine):
             assert not any(self.state.is_active(member) for member in elr)
             # Somebody can still be waited for.
             assert elr or last_known
+            assert partition.last_leader_id in (None, *replicas)
         else:
+            assert partition.last_leader_id is None
             assert partition.leader_id in isr
             epoch = (partition.topic_id, partition.index, partition.leader_epoch)
             leader = (partition.leader_id, self.epoch_of(partition.leader_id))

@@ -24,7 +24,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import Handler, HandlerSpec, RequestContext
-from controller.features import FEATURES, FOLLOWING, finalized_levels, following_levels
+from controller.features import FEATURES, FOLLOWING, IMPLIED, finalized_levels, following_levels
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
@@ -43,7 +43,7 @@ MAX_VERSION: Final = 5
 _TELEMETRY: Final = frozenset({ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY})
 _SUPPORTED: Final = (
     *(SupportedFeatureKey(name, one.level_min, one.level_max) for name, one in FEATURES.items()),
-    *(SupportedFeatureKey(name, 0, level) for name, level in FOLLOWING.items()),
+    *(SupportedFeatureKey(name, 0, level) for name, level in {**FOLLOWING, **IMPLIED}.items()),
 )
 _SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
@@ -69,6 +69,7 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
         # Clients below version 4 fail on a supported feature whose range begins with 0.
         tells_from_zero = context.api_version >= 4
         changed = services.metadata.state.features
+        levels = {**finalized_levels(changed), **following_levels(changed), **IMPLIED}
         telemetry = services.telemetry
         is_subscribed = telemetry is not None and telemetry.instances.has_subscriptions
         return ApiVersionsResponse(
@@ -79,7 +80,7 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
             finalized_features_epoch=max(services.metadata.offset, 0),
             finalized_features=[
                 FinalizedFeatureKey(name, level, level)
-                for name, level in (finalized_levels(changed) | following_levels(changed)).items()
+                for name, level in levels.items()
                 if level > 0
             ],
         )

@@ -145,9 +145,19 @@ def _partition(
         replica_nodes=told.replica_nodes,
         isr_nodes=told.isr_nodes,
         eligible_leader_replicas=list(partition.elr),
-        last_known_elr=list(partition.last_known_elr),
+        last_known_elr=_last_known(partition),
         offline_replicas=told.offline_replicas,
     )
+
+
+def _last_known(partition: PartitionMetadata) -> list[int]:
+    """As in Kafka, the field has only the last leader, and only while nobody leads. If the metadata
+    lacks that broker, as below level 29, the field has the replicas that may have lost data."""
+    if partition.leader_id is not None:
+        return []
+    if partition.last_leader_id is not None:
+        return [partition.last_leader_id]
+    return list(partition.last_known_elr)
 
 
 HANDLER = HandlerSpec(

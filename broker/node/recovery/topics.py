@@ -242,6 +242,7 @@ def without_leader(partition: PartitionMetadata, awaited: Sequence[int] = ()) ->
         isr=(),
         elr=(),
         leader_id=None,
+        last_leader_id=None,
         last_known_elr=tuple(awaited) or partition.replicas,
         log_ends=(),
         offline_replicas=(),

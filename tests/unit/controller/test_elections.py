@@ -174,6 +174,22 @@ def test_the_last_epoch_counts_before_the_length(
     assert elect(waiting, live(1, 2, 3), RULES).leader_id == leader
 
 
+def test_the_last_leader_is_remembered_until_another_replica_leads() -> None:
+    offline = elect(partition((2,), 2, elr=(1,)), live(), RULES)
+    assert offline.last_leader_id == 2
+    assert elect(offline, live(), RULES, lost_data=frozenset({2})).last_leader_id == 2
+    assert elect(offline, live(1), RULES).last_leader_id is None
+    below_29 = replace(RULES, notes_last_leader=False)
+    assert elect(partition((2,), 2), live(), below_29).last_leader_id is None
+
+
+@pytest.mark.parametrize(("end_of_last_leader", "leader"), [(100, 2), (99, 1)])
+def test_the_last_leader_wins_only_among_equal_logs(end_of_last_leader: int, leader: int) -> None:
+    reports = (LogEnd(1, 11, 4, 100), LogEnd(2, 12, 4, end_of_last_leader))
+    waiting = replace(partition((), None, last_known=(1, 2), log_ends=reports), last_leader_id=2)
+    assert elect(waiting, live(1, 2), RULES).leader_id == leader
+
+
 def test_a_report_of_an_earlier_incarnation_or_of_a_fenced_broker_does_not_count() -> None:
     reports = (LogEnd(1, 11, 4, 100), LogEnd(2, 99, 4, 100))
     stale = partition((), None, last_known=(1, 2), log_ends=reports)

@@ -163,7 +163,7 @@ SINCE = {
             ),
         }
     ),
-    29: frozenset({"DeletedTopicRecord.leader_epoch"}),
+    29: frozenset({"DeletedTopicRecord.leader_epoch", "PartitionRecord.last_leader_id"}),
 }
 """Fields of later levels. Add a new field to its level here; it may not be set below that."""
 SINCE_26 = frozenset(

@@ -27,6 +27,7 @@ def add_topic(
     for partition in topic.partitions:
         cast(SimpleNamespace, partition).elr = (3,)
         cast(SimpleNamespace, partition).last_known_elr = ()
+        cast(SimpleNamespace, partition).last_leader_id = None
 
 
 def call(
@@ -54,6 +55,19 @@ def test_all_topics_by_name_with_their_eligible_leaders(fake_broker: FakeBroker)
     assert (leaderless.error_code, leaderless.leader_id) == (ErrorCode.LEADER_NOT_AVAILABLE, -1)
     assert (first.leader_id, first.leader_epoch, first.isr_nodes) == (1, 5, [1, 2])
     assert (first.eligible_leader_replicas, first.last_known_elr) == ([3], [])
+
+
+@pytest.mark.parametrize(
+    ("leader_id", "last_leader_id", "reported"),
+    [(1, None, []), (None, 3, [3]), (None, None, [1, 2])],
+)
+def test_the_last_known_field_has_the_last_leader_if_the_metadata_has_it(
+    fake_broker: FakeBroker, leader_id: int | None, last_leader_id: int | None, reported: list[int]
+) -> None:
+    add_topic(fake_broker, "a", 1, leader_id)
+    (partition,) = fake_broker.state.topic_named("a").partitions
+    vars(partition).update(last_known_elr=(1, 2), last_leader_id=last_leader_id)
+    assert call(fake_broker).topics[0].partitions[0].last_known_elr == reported
 
 
 def test_named_topics_once_each_and_what_is_wrong_with_them(fake_broker: FakeBroker) -> None:

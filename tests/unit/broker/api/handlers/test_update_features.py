@@ -77,6 +77,18 @@ def test_what_kafka_features_sends_along_with_a_release_holds_always(
     assert [one.name for one in command.update_features.updates] == [FEATURE]
 
 
+def test_eligible_leader_replicas_cannot_be_turned_off(
+    fake_broker: FakeBroker, controller: DecidingController
+) -> None:
+    update = FeatureUpdateKey("eligible.leader.replicas.version", 0, upgrade_type=2)
+    context = fake_broker.context(ApiKey.UPDATE_FEATURES, 2)
+    request = UpdateFeaturesRequest(1_000, [update])
+    reply = asyncio.run(cast(Any, update_features.handle(fake_broker.services, context, request)))
+    assert reply.error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert "is always 1" in reply.error_message
+    assert controller.commands == []
+
+
 @pytest.mark.parametrize(
     ("finalized", "wanted", "is_accepted"),
     [(25, 0, True), (25, 2, False), (26, 2, True), (28, 1, True), (26, 0, False), (26, 3, False)],
