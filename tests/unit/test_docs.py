@@ -3,7 +3,6 @@
 import importlib
 import re
 import subprocess
-from pathlib import Path
 
 import pytest
 import yaml
@@ -13,8 +12,8 @@ from docs.generator.measurements import measured_files
 from docs.generator.results import load
 from ottla.client import Admin
 from ottla.core.problems import ProblemKind
+from tests.support.paths import ROOT, matching
 
-ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 
 
@@ -76,7 +75,7 @@ def test_the_index_lists_every_page():
 
 
 def test_no_page_writes_the_path_of_ottla():
-    for page in [ROOT / "README.md", *DOCS.rglob("*.md"), *ROOT.glob("clients/*/README.md")]:
+    for page in matching("README.md", "docs/**/*.md", "clients/*/README.md"):
         assert ".venv/bin/ottla" not in page.read_text("utf-8"), page
 
 
@@ -104,7 +103,7 @@ def test_troubleshooting_quotes_real_log_lines_and_metrics():
     metrics = (DOCS / "reference/metrics.md").read_text("utf-8")
     for name in re.findall(r"`ottla_\w+`", section):
         assert name in metrics
-    files = [*ROOT.glob("broker/**/*.py"), *ROOT.glob("controller/*.py")]
+    files = matching("broker/**/*.py", "controller/*.py")
     source = "".join(file.read_text("utf-8") for file in files)
     quotes = re.findall(r"`((?:broker \d|orders-0:|the |no )[^`]+)`", section)
     assert quotes

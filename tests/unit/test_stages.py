@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, matching
 
 pytestmark = pytest.mark.process
 
@@ -20,10 +20,12 @@ def output(*command):
 
 def files(*patterns):
     listed = output("git", "ls-files", "--cached", "--others", "--exclude-standard", *patterns)
+    assert listed, f"no file matches {patterns}"
     return [name for name in listed.splitlines() if (ROOT / name).exists()]
 
 
 def test_every_test_is_in_a_folder_that_a_stage_runs_whole():
+    matching(*RUN_BY_OTHER_TESTS)
     stages = set(output("bash", ".ci/run", "list").split()) - REPEATING_STAGES
     commands = re.findall(r"-m pytest ([^;&\n]*)", output("make", "-n", *stages))
     words = {word for command in commands for word in command.split()}

@@ -32,7 +32,7 @@ from ottla.tools.local.plan import ClusterPlan, plan_ports, to_toml
 from tests.support.app.first_application import session
 from tests.support.cluster.code_blocks import blocks
 from tests.support.cluster.shell import BIN, INSTALLED, User, first_port
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, matching
 from tests.support.waiting import SECONDS_MAX
 
 pytestmark = pytest.mark.default_leases
@@ -42,7 +42,7 @@ CONCEPTS = ROOT / "docs/start/concepts.md"
 BACKUP = ROOT / "docs/operate/backup.md"
 SERVICES = ROOT / "docs/develop/fastapi-and-django.md"
 """load/test_services.py runs its files and commands, with a database."""
-MANUAL = sorted((ROOT / "docs").rglob("*.md"), key=lambda page: page.name)
+MANUAL = sorted(matching("docs/**/*.md"), key=lambda page: page.name)
 PAGES = [
     README,
     *MANUAL,

@@ -10,10 +10,11 @@ import re
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, matching
+from tests.upgrade.releases import RELEASES
 from tests.upgrade.surface import surface
 
-RELEASES = sorted(ROOT.glob("tests/upgrade/*/surface.json"))
+SURFACES = matching(*(f"tests/upgrade/{release}/surface.json" for release in RELEASES))
 STRUCK: dict[str, str] = {}
 """Entry, as the failing test prints it, and the sentence."""
 
@@ -23,7 +24,7 @@ def present():
     return surface()
 
 
-@pytest.mark.parametrize("file", RELEASES, ids=lambda file: file.parent.name)
+@pytest.mark.parametrize("file", SURFACES, ids=lambda file: file.parent.name)
 def test_nothing_that_a_release_offered_is_gone(file, present):
     missing = set(lost(json.loads(file.read_text("utf-8")), present))
     assert missing - STRUCK.keys() == set()

@@ -17,10 +17,17 @@ from ottla.core.backup import RestoreRequest
 from ottla.testing import Cluster
 from ottla.tools.local import processes
 from ottla.tools.local.cluster import LocalCluster
+from tests.support.paths import existing_module
 from tests.support.waiting import wait_until
 
 LAG = {"ottla.archive.lag.max.ms": 500}
-OF_THE_ARCHIVE = re.compile(r"broker\.archive|storage\.archive|obstore|.*\.archiv(e|ing)_pb2")
+OF_THE_ARCHIVE = (
+    "broker.archive",
+    "storage.archive",
+    "obstore",
+    "broker.generated.archiving_pb2",
+    "storage.generated.archive_pb2",
+)
 TIERED = {"remote.storage.enable": True, "local.retention.ms": 100, "segment.ms": 100}
 TOPICS = {
     "tiered": TIERED,
@@ -72,7 +79,7 @@ def test_a_node_without_an_archive_imports_nothing_of_it(monkeypatch):
         assert cluster.stop(1)
         imported = re.findall(r"^import time:.*\| +(\S+)$", cluster.log(1), re.MULTILINE)
     assert "broker.server.broker" in imported
-    assert [name for name in imported if OF_THE_ARCHIVE.match(name)] == []
+    assert {*map(existing_module, OF_THE_ARCHIVE)} & {*imported} == set()
 
 
 def test_a_restore_point_keeps_what_compaction_has_removed(tmp_path: Path):

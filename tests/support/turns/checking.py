@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import importlib
-from pathlib import Path
 
 import uvloop
 
-from tests.support.turns import measuring
+from tests.support.paths import matching
 from tests.support.turns.measuring import CASES, SAMPLES_MAX, Case, Meter
 
-for path in sorted(Path(measuring.__file__).parent.glob("*_cases.py")):
+for path in matching("tests/support/turns/*_cases.py"):
     importlib.import_module(f"tests.support.turns.{path.stem}")
 
 

@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from tests.support.paths import existing_module
+
 pytestmark = pytest.mark.process
 
 ROLES = "import broker.node.node, broker.node.roles.broker, broker.node.roles.controller, sys"
@@ -35,7 +37,7 @@ def loaded() -> list[str]:
 )
 def test_a_node_loads_a_library_only_when_it_is_used(library: str, loaded: list[str]) -> None:
     assert "broker.node.node" in loaded
-    assert library not in loaded
+    assert existing_module(library) not in loaded
 
 
 def test_cryptography_can_be_loaded_after_the_quorum() -> None:
@@ -89,6 +91,7 @@ def test_nothing_is_left_to_load_when_an_upgrade_replaces_the_files() -> None:
     ],
 )
 def test_a_node_loads_only_its_roles(role: str, others: list[str]) -> None:
+    others = [existing_module(name) for name in others]
     imports = f"import broker.node.node, broker.node.roles.{role}, sys"
     program = f"{imports}; print({{*{others}}} & {{*sys.modules}})"
     found = subprocess.run(

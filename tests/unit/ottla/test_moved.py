@@ -13,6 +13,7 @@ from ottla.moved import MODULES
 from ottla.schemas.formats import InvalidValue
 from ottla.schemas.json_schema_graph import link
 from ottla.schemas.json_schema_validation import validate
+from tests.support.paths import existing_module
 
 LINES = Path(__file__).with_name("released_names.txt").read_text().splitlines()
 RELEASED = {line.split()[0]: line.split()[1:] for line in LINES if not line.startswith("#")}
@@ -63,7 +64,7 @@ def test_a_module_that_never_existed_is_not_found(name):
 def test_current_modules_do_not_load_the_table():
     code = (
         "import sys, ottla.cli.main; from ottla.client import Admin; ottla.cli.main.build_app();"
-        "sys.exit('ottla.moved' in sys.modules)"
+        f"sys.exit('{existing_module('ottla.moved')}' in sys.modules)"
     )
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 

@@ -196,7 +196,7 @@ async def test_uncommitted_records_of_a_stale_leader_give_way_to_the_archive() -
 
 @in_loop
 async def test_each_lost_object_is_reported_and_awaited_up_to_a_limit(monkeypatch) -> None:
-    monkeypatch.setattr(refilling, "LOST_WAITS_MAX", 2, raising=False)
+    monkeypatch.setattr(refilling, "LOST_WAITS_MAX", 2)
     broker = TieredBroker()
     partition = broker.partition({})
     for _ in range(5):

@@ -9,16 +9,18 @@ from pathlib import Path
 
 import pytest
 
-import broker
 from broker.replication.state.commit_waiters import LowWatermark
 from broker.replication.state.partition_machine import PartitionMachine
 from broker.replication.state.progress import FollowerProgress
+from tests.support.paths import ROOT, matching
 
-ROOM = Path(broker.__path__[0])
-OWNERS = {
-    ROOM / "replication" / f"{name}.py"
-    for name in ("low_watermark", "partition_machine", "progress")
-}
+REPLICATION = matching("broker/replication/**/*.py")
+OWNERS = matching(
+    *(
+        f"broker/replication/state/{name}.py"
+        for name in ("commit_waiters", "partition_machine", "progress")
+    )
+)
 STATE = {
     *PartitionMachine.__slots__,
     *LowWatermark.__slots__,
@@ -48,18 +50,22 @@ def writes(source: str, *, through_machine: bool) -> Iterator[str]:
         yield f"line {node.lineno}: {ast.unparse(node)}"
 
 
+def writes_in(path: Path, source: str) -> list[str]:
+    return [] if path in OWNERS else [*writes(source, through_machine=path not in REPLICATION)]
+
+
 def test_no_other_file_writes_into_the_machine() -> None:
     found = {
-        str(path.relative_to(ROOM)): written
-        for path in sorted(ROOM.rglob("*.py"))
-        if path not in OWNERS
-        and (
-            written := [
-                *writes(path.read_text(), through_machine=path.parent != ROOM / "replication")
-            ]
-        )
+        str(path.relative_to(ROOT)): written
+        for path in matching("broker/**/*.py")
+        if (written := writes_in(path, path.read_text()))
     }
     assert not found, "give the machine an on_… input for this"
+
+
+def test_a_write_in_a_subpackage_of_replication_is_found() -> None:
+    (path,) = matching("broker/replication/leader/subscription.py")
+    assert writes_in(path, path.read_text() + "follower.log_end_offset = 0\n")
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from ottla import __version__
 from ottla.client.admin import Admin
 from ottla.core.errors import InvariantError
 from tests.support.client.command_line import CommandLine
+from tests.support.paths import existing_module
 
 
 def test_help(ottla: CommandLine) -> None:
@@ -108,10 +109,10 @@ def test_shell_completion() -> None:
 
 @pytest.mark.process
 def test_help_imports_neither_client_nor_tables() -> None:
+    slow = [*map(existing_module, ("ottla.client.connection", "cramjam", "ssl", "rich.table"))]
     code = (
         "import sys, ottla.cli.main as main; main.build_app();"
-        "print([m for m in ('ottla.client.connection', 'cramjam', 'ssl', 'rich.table')"
-        " if m in sys.modules])"
+        f"print([m for m in {slow} if m in sys.modules])"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "[]\n"
@@ -122,6 +123,6 @@ def test_help_imports_neither_client_nor_tables() -> None:
 def test_a_command_does_not_load_the_others(command: str) -> None:
     code = (
         f"import sys, ottla.cli.main as main; assert main.run(['{command}', '--help']) == 0;"
-        "assert 'ottla.cli.acl' not in sys.modules"
+        f"assert '{existing_module('ottla.cli.acl')}' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", code], capture_output=True, check=True)

@@ -2,7 +2,6 @@ import errno
 import os
 import subprocess
 import sys
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -10,8 +9,8 @@ import re2
 
 from ottla.core import operating_system
 from tests.support.machine import other_systems
+from tests.support.paths import ROOT, matching
 
-ROOT = Path(__file__).parents[4]
 SOURCES = ("broker", "controller", "storage", "clients/ottla", "deploy/package")
 
 
@@ -44,7 +43,7 @@ def test_no_other_module_names_what_only_linux_has():
     found = [
         f"{file.relative_to(ROOT)}: {match[0]}"
         for folder in SOURCES
-        for file in (ROOT / folder).rglob("*.py")
+        for file in matching(f"{folder}/**/*.py")
         if file.name != "operating_system.py" and (match := banned.search(file.read_text("utf-8")))
     ]
     assert found == [], "use ottla.core.operating_system"

@@ -13,6 +13,7 @@ from ottla.protocol.api import (
     request_header_version,
     response_header_version,
 )
+from tests.support.paths import existing_module
 
 
 def test_keys_are_named_without_gaps() -> None:
@@ -75,6 +76,6 @@ def test_messages_are_imported_when_first_needed() -> None:
         "assert not loaded(), loaded(); "
         "api_spec(ApiKey.FETCH).request_type; "
         "assert loaded() == ['ottla.protocol.messages.fetch_request'], loaded(); "
-        "assert not [n for n in sys.modules if 'generation' in n]"
+        f"assert '{existing_module('ottla.protocol.generation')}' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", program], check=True)

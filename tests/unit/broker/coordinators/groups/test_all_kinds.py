@@ -23,6 +23,7 @@ machine = GroupMachine(GroupSettings())
 assert "broker.shares.groups.kind" not in sys.modules
 machine.replay(machine.decode(*{stored}))
 assert machine.groups["g"].kind == "share"
+assert "broker.shares.groups.kind" in sys.modules
 """
 
 
