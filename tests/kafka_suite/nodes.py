@@ -166,6 +166,8 @@ class Nodes:
             "process.roles": "broker",
             "controller.quorum.voters": "",
         }
+        if "OAUTHBEARER" in properties.get("sasl.enabled.mechanisms", ""):
+            settings["sasl.oauthbearer.allow.unsecured.tokens"] = "true"  # Kafka's default
         has_builder = any(name.endswith("principal.builder.class") for name in properties)
         kept = {"build_principals": {"path": str(self._principals_socket)}} if has_builder else {}
         node.start(settings, kept)

@@ -15,6 +15,7 @@ from broker.api.network import connection
 from broker.api.quotas.client_quotas import client_of
 from broker.api.quotas.connection_rates import limits_by_address, parsed_address
 from broker.api.quotas.table import QuotaKind, QuotaTable
+from broker.api.security.sasl.authentication import Authentication, State
 from broker.api.security.session import Session
 from broker.generated.gateway_pb2 import Forward
 from broker.http.gateway.forwarding import Forwarding
@@ -77,6 +78,26 @@ def connection_count(node, host):
     return sum(session.host == host for session in broker_of(node).server.sessions())
 
 
+def authentications(node):
+    counts = {"succeeded": 0, "failed": 0, "expired": CountingAuthentication.expired_count}
+    for _, _, has_succeeded, count in broker_of(node).server.authentications():
+        counts["succeeded" if has_succeeded else "failed"] += count
+    return counts
+
+
+class CountingAuthentication(Authentication):
+    """Counts the connections that close because the client did not authenticate again."""
+
+    __slots__ = ()
+    expired_count = 0
+
+    def refusal(self, api_key, now_ms):
+        reason = super().refusal(api_key, now_ms)
+        if reason is not None and self.state is State.AUTHENTICATED:
+            CountingAuthentication.expired_count += 1
+        return reason
+
+
 def build_principals(node, path):
     """Let the test's principal.builder.class name each client, through Principals.java."""
     settings = node.parts.settings
@@ -114,7 +135,9 @@ if __name__ == "__main__":
         throttled_ms,
         connection_rate,
         connection_count,
+        authentications,
         build_principals,
     ):
         COMMANDS[command.__name__] = f"suite:{command.__name__}"
+    connection.Authentication = CountingAuthentication
     ottla_server.main()

@@ -21,6 +21,7 @@ import ottla.suite.AclView;
 import ottla.suite.Broker;
 import ottla.suite.CredentialView;
 import ottla.suite.MetadataView;
+import ottla.suite.MetricsView;
 import ottla.suite.QuotaView;
 import ottla.suite.ReplicaView;
 import ottla.suite.View;
@@ -170,6 +171,6 @@ public class BrokerServer implements KafkaBroker {
     }
 
     public Metrics metrics() {
-        return View.of(Metrics.class, new QuotaView(broker));
+        return View.of(Metrics.class, new MetricsView(broker));
     }
 }

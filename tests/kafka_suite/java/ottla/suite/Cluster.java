@@ -112,5 +112,6 @@ public final class Cluster {
             Errors.forCode(response.data().errorCode()).maybeThrow();
         }
         JaasUsers.create(first);
+        MetricsView.publishExpiredConnections(this);
     }
 }
