@@ -430,18 +430,21 @@ class Fetch:
         throttle_ms = self._throttle_ms(reads)
         if throttle_ms:
             return self._throttled(throttle_ms)
+        response = FetchResponse()
         topics: dict[TopicKey, FetchableTopicResponse] = {}
         endpoints: dict[int, NodeEndpoint] = {}
         for key, data in self._included(reads, endpoints):
             topic = topics.get(key)
             if topic is None:
+                if self.fetched.is_full:
+                    topics.clear()  # keep the request's order, also if it names a topic twice
                 topic = topics[key] = FetchableTopicResponse()
                 if isinstance(key, str):
                     topic.topic = key
                 else:
                     topic.topic_id = key
+                response.responses.append(topic)
             topic.partitions.append(data)
-        response = FetchResponse(responses=list(topics.values()))
         if self._version >= 7:
             response.session_id = self.fetched.session_id
         if self._version >= 16:

@@ -564,3 +564,15 @@ def test_a_lost_connection_ends_the_poll_of_a_fetch_from_disk(fake_broker: FakeB
         assert not partition.waiters
 
     run(test())
+
+
+def test_a_full_response_has_the_order_of_a_request_that_alternates_between_topics(fake_broker):
+    fake_broker.add_topic("a", 2)
+    fake_broker.add_topic("b")
+    order = [("a", 1), ("b", 0), ("a", 0)]
+    asked = request()
+    asked.topics = [
+        FetchTopic(name, partitions=[FetchPartition(partition=index)]) for name, index in order
+    ]
+    response = call(fake_broker, asked)
+    assert [(t.topic, p.partition_index) for t in response.responses for p in t.partitions] == order
