@@ -19,6 +19,9 @@ is slow or fails, the error is REPLICA_NOT_AVAILABLE.
 
 For any other timestamp, the response has the first record at or after it. If there is none, the
 offset is -1.
+
+Only the leader responds, unless the replica id is -2. `kafka-replica-verification` sends that id to
+ask any replica about its own log, and "latest" is then the log end offset.
 """
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
 
 _SEARCH_STEPS: Final = 32
+_DEBUGGING_REPLICA_ID: Final = -2
 _LATEST: Final = -1
 _EARLIEST: Final = -2
 _MAX_TIMESTAMP: Final = -3
@@ -63,7 +67,7 @@ _SINCE_VERSION: Final = {
 def handle(
     services: BrokerServices, context: RequestContext, request: ListOffsetsRequest
 ) -> Reply[ListOffsetsResponse]:
-    result = partial(_result, services, context.api_version, request.isolation_level == 1)
+    result = partial(_result, services, context.api_version, request)
     return start(partial(_response, request, result))
 
 
@@ -84,17 +88,20 @@ def _response(
 def _result(
     services: BrokerServices,
     version: int,
-    committed_only: bool,
+    request: ListOffsetsRequest,
     topic: str,
     requested: ListOffsetsPartition,
 ) -> ListOffsetsPartitionResponse:
     result = ListOffsetsPartitionResponse(partition_index=requested.partition_index)
     ends: list[int] = []
+    is_debugging = request.replica_id == _DEBUGGING_REPLICA_ID
 
     def look_up() -> tuple[int, int, int]:
         partition = services.replicas.partition(topic, requested.partition_index)
-        partition.check_leader(requested.current_leader_epoch)
-        return _find(partition, requested, committed_only, version, ends)
+        partition.check_leader(requested.current_leader_epoch, may_follow=is_debugging)
+        if is_debugging and requested.timestamp == _LATEST:
+            return -1, partition.log_end_offset, partition.leader_epoch
+        return _find(partition, requested, request.isolation_level == 1, version, ends)
 
     if requested.timestamp >= 0 or requested.timestamp == _MAX_TIMESTAMP:
         pause(_SEARCH_STEPS)
@@ -166,7 +173,7 @@ def _find(
 def _check_high_watermark_is_known(partition: Partition, version: int) -> None:
     # A new leader learns the true high watermark only with the first commit of its own epoch. Until
     # then, its value may be below the offset that a consumer has already reached (KIP-207).
-    if partition.high_watermark < partition.epoch_start_offset:
+    if partition.is_leader and partition.high_watermark < partition.epoch_start_offset:
         raise ProtocolError(
             ErrorCode.OFFSET_NOT_AVAILABLE if version >= 5 else ErrorCode.LEADER_NOT_AVAILABLE
         )

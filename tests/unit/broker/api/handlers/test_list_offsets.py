@@ -25,6 +25,7 @@ def call(
     topic: str = "t",
     committed: bool = False,
     epoch: int = -1,
+    replica_id: int = -1,
 ) -> tuple[int, int, int, int]:
     """(error, timestamp, offset, leader epoch)"""
     asked = ListOffsetsPartition(0, current_leader_epoch=epoch, timestamp=timestamp)
@@ -32,7 +33,9 @@ def call(
         fake_broker.services,
         fake_broker.context(ApiKey.LIST_OFFSETS, version),
         ListOffsetsRequest(
-            isolation_level=int(committed), topics=[ListOffsetsTopic(topic, [asked])]
+            replica_id=replica_id,
+            isolation_level=int(committed),
+            topics=[ListOffsetsTopic(topic, [asked])],
         ),
     )
     response = ListOffsetsResponse.decode(response.encode(version), version)
@@ -60,6 +63,12 @@ def test_earliest_and_latest(
     with_epoch = version >= 4
     assert call(fake_broker, -2, version) == (0, -1, 10, 3 if with_epoch else -1)
     assert call(fake_broker, -1, version) == (0, -1, 25, 5 if with_epoch else -1)
+
+
+def test_only_the_debugging_replica_id_may_ask_a_follower_for_its_log_end(fake_broker, partition):
+    assert call(fake_broker, -1)[2] == 25
+    assert call(fake_broker, -1, replica_id=-2)[2] == 30
+    assert partition.may_follow == [False, True]
 
 
 def test_version_0_returns_a_list(fake_broker: FakeBroker, partition: FakePartition) -> None:
