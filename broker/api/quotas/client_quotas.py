@@ -175,6 +175,7 @@ class MutationQuota:
         self._client = client
         self._is_strict = is_strict
         self._taken: dict[object, int] = {}
+        self._has_refused = False
 
     def take(self, topic: object, partitions: int) -> None:
         """Charge the partitions to create or delete in a topic; THROTTLING_QUOTA_EXCEEDED."""
@@ -182,6 +183,7 @@ class MutationQuota:
             return
         throttle_ms = self._quotas.mutation_throttle_ms(self._client)
         if throttle_ms and self._is_strict:
+            self._has_refused = True
             raise ProtocolError(
                 ErrorCode.THROTTLING_QUOTA_EXCEEDED,
                 f"the client exceeds its controller_mutation_rate: retry in {throttle_ms} ms",
@@ -196,5 +198,10 @@ class MutationQuota:
             self._quotas.take_mutations(self._client, -partitions)
 
     def throttle_ms(self) -> int:
-        """Return how long the client must pause, in ms, and count the pause in the metrics."""
-        return 0 if self._quotas is None else self._quotas.pause_for_mutations(self._client)
+        """Return how long the client must pause, in ms, and count the pause in the metrics.
+
+        After a strict request that succeeded there is no pause, as in Kafka: the next one fails.
+        """
+        if self._quotas is None or (self._is_strict and not self._has_refused):
+            return 0
+        return self._quotas.pause_for_mutations(self._client)

@@ -65,7 +65,8 @@ def test_topics_beyond_the_quota_are_refused_one_by_one(
     fake_broker.clock.advance(999)
     assert create(fake_broker, 1) == ([THROTTLED], 1)
     fake_broker.clock.advance(1)
-    assert create(fake_broker, 1) == ([0], 1_000)
+    assert create(fake_broker, 1) == ([0], 0), "a request that succeeds causes no pause"
+    assert create(fake_broker, 1) == ([THROTTLED], 1_000)
 
 
 def test_before_version_6_the_connection_is_paused_and_nothing_refused(
@@ -76,7 +77,7 @@ def test_before_version_6_the_connection_is_paused_and_nothing_refused(
 
 def test_the_default_number_of_partitions_counts(fake_broker: FakeBroker) -> None:
     fake_broker.services.settings = node_settings(num_partitions=12)
-    assert create(fake_broker, -1) == ([0], 2_000)
+    assert create(fake_broker, -1, 1) == ([0, THROTTLED], 2_000)
 
 
 def test_a_trial_costs_nothing(fake_broker: FakeBroker) -> None:
