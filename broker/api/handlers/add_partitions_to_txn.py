@@ -114,6 +114,11 @@ async def _added(
     except ProtocolError as error:
         code = fenced_code(error.code, is_new=version >= _FENCED)
         return _result(requested, dict.fromkeys(partitions, code))
+    # A partition that fails the verification has Kafka's code.
+    added_codes = [
+        ErrorCode.TRANSACTION_ABORTABLE if code is ErrorCode.INVALID_TXN_STATE else code
+        for code in added_codes
+    ]
     return _result(requested, dict(zip(partitions, added_codes, strict=True)))
 
 

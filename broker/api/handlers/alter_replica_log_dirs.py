@@ -1,9 +1,10 @@
 """AlterReplicaLogDirs (key 34), versions 1–2: move replicas to other log directories (KIP-113).
 
 The response is sent as soon as the broker knows whether the move can begin. DescribeLogDirs reports
-the progress of a copy. If the broker does not have the replica, the error is REPLICA_NOT_AVAILABLE.
-The broker remembers the directory, and creates the replica there if it gets one later. This is how
-a reassignment between brokers chooses directories.
+the progress of a copy. If the broker does not have the replica, the error is REPLICA_NOT_AVAILABLE,
+or UNKNOWN_TOPIC_OR_PARTITION if no broker has one. In both cases the broker remembers the
+directory, and creates the replica there if it gets one later. This is how a reassignment between
+brokers chooses directories.
 """
 
 from __future__ import annotations
@@ -40,9 +41,17 @@ def _move(services: BrokerServices, topic: str, index: int, path: str) -> ErrorC
     try:
         services.replicas.log_moves.request(topic, index, key, path)
     except ProtocolError as error:
-        services.errors.note(ApiKey.ALTER_REPLICA_LOG_DIRS, error.code)
-        return error.code
+        code = error.code
+        if code is ErrorCode.REPLICA_NOT_AVAILABLE and not _exists(services, topic, index):
+            code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        services.errors.note(ApiKey.ALTER_REPLICA_LOG_DIRS, code)
+        return code
     return ErrorCode.NONE
+
+
+def _exists(services: BrokerServices, topic: str, index: int) -> bool:
+    known = services.metadata.state.topic_named(topic)
+    return known is not None and 0 <= index < len(known.partitions)
 
 
 def fail(

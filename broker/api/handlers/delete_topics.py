@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from controller.state import TopicMetadata
 
 
+_DELETION_DISABLED_SINCE: Final = 3
 _STRICT_SINCE: Final = 5
 _DELETE: Final = Access(
     Operation.DELETE, ResourceType.TOPIC, or_cluster=Operation.DELETE, by_handler=True
@@ -86,6 +87,10 @@ async def handle(
                         result.name or None, result.topic_id, int(result.code), result.message
                     )
                 )
+    if context.api_version < _DELETION_DISABLED_SINCE:
+        for refused in paced(results):
+            if refused.error_code == ErrorCode.TOPIC_DELETION_DISABLED:
+                refused.error_code = int(ErrorCode.INVALID_REQUEST)
     return DeleteTopicsResponse(quota.throttle_ms(), results)
 
 

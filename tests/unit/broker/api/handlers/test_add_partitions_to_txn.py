@@ -92,3 +92,15 @@ def test_partitions_are_added_before_an_end_that_arrives_with_them(
         await asyncio.gather(added, ended)
 
     test()
+
+
+def test_a_partition_that_is_not_in_the_transaction_fails_its_verification_as_abortable():
+    async def verify(*asked, **options):
+        return [ErrorCode.INVALID_TXN_STATE]
+
+    broker = Broker()
+    broker.add_partitions = verify
+    request = AddPartitionsToTxnRequest([AddPartitionsToTxnTransaction("x", 7, 0, True, TOPICS)])
+    response = asyncio.run(add_partitions_to_txn.handle(broker, context(5), request))
+    (partition,) = response.results_by_transaction[0].topic_results[0].results_by_partition
+    assert partition.partition_error_code == ErrorCode.TRANSACTION_ABORTABLE

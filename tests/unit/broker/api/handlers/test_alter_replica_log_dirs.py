@@ -28,7 +28,7 @@ class Moves:
 
 @pytest.mark.parametrize("version", [1, 2])
 def test_each_requested_replica_has_a_result(fake_broker: FakeBroker, version: int) -> None:
-    (found,) = fake_broker.add_topic("t")
+    found, _ = fake_broker.add_topic("t", 2)
     moves = Moves()
     fake_broker.log_moves = moves  # type: ignore[attr-defined]
     fake_broker.maybe_partition = (  # type: ignore[attr-defined]
@@ -37,7 +37,7 @@ def test_each_requested_replica_has_a_result(fake_broker: FakeBroker, version: i
     request = AlterReplicaLogDirsRequest(
         [
             AlterReplicaLogDir("/a", [AlterReplicaLogDirTopic("t", [0])]),
-            AlterReplicaLogDir("/b", [AlterReplicaLogDirTopic("t", [1])]),
+            AlterReplicaLogDir("/b", [AlterReplicaLogDirTopic("t", [1, 2])]),
         ]
     )
     context = fake_broker.context(ApiKey.ALTER_REPLICA_LOG_DIRS, version)
@@ -48,8 +48,12 @@ def test_each_requested_replica_has_a_result(fake_broker: FakeBroker, version: i
         for topic in reply.results
         for one in topic.partitions
     }
-    assert told == {("t", 0): 0, ("t", 1): ErrorCode.REPLICA_NOT_AVAILABLE}
-    assert moves.asked == [("t", 0, True, "/a"), ("t", 1, False, "/b")]
+    assert told == {
+        ("t", 0): 0,
+        ("t", 1): ErrorCode.REPLICA_NOT_AVAILABLE,
+        ("t", 2): ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+    }
+    assert moves.asked == [("t", 0, True, "/a"), ("t", 1, False, "/b"), ("t", 2, False, "/b")]
     failed = alter_replica_log_dirs.fail(request, version, ErrorCode.UNKNOWN_SERVER_ERROR, None)
-    assert [one.error_code for topic in failed.results for one in topic.partitions] == [-1, -1]
+    assert [one.error_code for topic in failed.results for one in topic.partitions] == [-1] * 3
     failed.encode(version)

@@ -42,6 +42,15 @@ def test_topics_by_name(fake_broker: FakeBroker, version: int) -> None:
         assert response.responses[1].error_message == "why"
 
 
+@pytest.mark.parametrize(
+    ("version", "code"), [(2, ErrorCode.INVALID_REQUEST), (3, ErrorCode.TOPIC_DELETION_DISABLED)]
+)
+def test_old_versions_receive_a_code_that_they_know_if_deletion_is_off(fake_broker, version, code):
+    fake_broker.controller.respond = lambda names: [result("a", ErrorCode.TOPIC_DELETION_DISABLED)]
+    (refused,) = call(fake_broker, DeleteTopicsRequest(topic_names=["a"]), version).responses
+    assert refused.error_code == code
+
+
 def test_topics_by_name_and_id(fake_broker: FakeBroker) -> None:
     fake_broker.controller.respond = lambda names: [
         result("a"),
