@@ -1,6 +1,8 @@
 package kafka.server;
 
 import java.util.Collection;
+import java.util.HashMap;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.LongSupplier;
 import org.apache.kafka.common.metrics.Metrics;
@@ -27,7 +29,10 @@ public class SharedServer {
             Collection<?> bootstrapServers,
             FaultHandlerFactory faultHandlers,
             ServerSocketFactory sockets) {
-        this.config = config;
+        // Tests read this setting to choose their versions. Ottla serves only stable ones.
+        Map<String, Object> properties = new HashMap<>(config.originals());
+        properties.put("unstable.api.versions.enable", "false");
+        this.config = new KafkaConfig(properties, false);
         this.folders = folders;
         this.cluster = Cluster.withId(folders.clusterId().orElseThrow());
     }
