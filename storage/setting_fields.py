@@ -36,6 +36,8 @@ TOPIC_DEFAULTS_FIELD: Final = "ottla.topic_defaults"
 """Key of a field's metadata: the field receives the defaults of topics."""
 LISTENER_VALUES_FIELD: Final = "ottla.listener_values"
 """Key of a field's metadata: the field receives the values that listeners have of their own."""
+GIVEN_FIELD: Final = "ottla.given"
+"""Key of a field's metadata: the field receives the names of the settings that were set."""
 SECTION: Final = "ottla.section"
 """Key of a field's metadata: `role` and `needs` for the settings of the class that it holds."""
 LISTENER_PREFIX: Final = "listener.name."
@@ -178,6 +180,11 @@ def value_of(name: str, default: Any = dataclasses.MISSING) -> Any:
 def topic_defaults_of_node() -> Any:
     """A field that receives the defaults of topics that were set, by the topics' names for them."""
     return dataclasses.field(default_factory=dict, metadata={TOPIC_DEFAULTS_FIELD: True})
+
+
+def given_names() -> Any:
+    """A field that receives the names of the settings that the file or the environment has."""
+    return dataclasses.field(default=frozenset(), metadata={GIVEN_FIELD: True})
 
 
 def listener_values() -> Any:

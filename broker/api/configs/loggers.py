@@ -139,10 +139,11 @@ def _wanted_level(change: ConfigChange, loggers: Mapping[str, logging.Logger]) -
                 ErrorCode.INVALID_REQUEST, "the root logger needs a level; set another one"
             )
         return logging.NOTSET
-    if change.value not in LEVELS:
+    level = change.value or ""
+    if level not in LEVELS:
         raise ProtocolError(
             ErrorCode.INVALID_CONFIG,
-            f"Cannot set the log level of {change.key} to {shown(change.value or '')}; use one of "
+            f"Cannot set the log level of {change.key} to {shown(level)}; use one of "
             f"{', '.join(LEVELS)}",
         )
-    return LEVELS[change.value]
+    return LEVELS[level]

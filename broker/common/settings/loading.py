@@ -33,6 +33,7 @@ from ottla.core.redaction import HIDDEN, without_secrets
 from ottla.core.similar_names import did_you_mean
 from ottla.core.units import parse_duration_ms, setting_value
 from storage.setting_fields import (
+    GIVEN_FIELD,
     LISTENER_VALUES_FIELD,
     TOPIC_DEFAULTS_FIELD,
     VALUE_OF,
@@ -125,7 +126,9 @@ def load(
     )
     # Fields made by value_of() have no default of their own. Topics have theirs elsewhere.
     defaults = {name: spec.default for name, spec in known.items() if name not in TOPIC_DEFAULTS}
-    settings = settings_type(**_arguments(settings_type, {**defaults, **found}, own))
+    settings = settings_type(
+        **_arguments(settings_type, {**defaults, **found}, own, frozenset(found))
+    )
     return Loaded(settings, sources, unknown, own)
 
 
@@ -175,13 +178,18 @@ def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
 
 
 def _arguments(
-    settings_type: type, found: Mapping[str, Any], own: Mapping[OwnSetting, Any]
+    settings_type: type,
+    found: Mapping[str, Any],
+    own: Mapping[OwnSetting, Any],
+    given: frozenset[str],
 ) -> dict[str, Any]:
     """What `settings_type` is made with, by field; the classes in it are made, too."""
     arguments: dict[str, Any] = {}
     for field, hint in typed_fields(settings_type):
         if is_settings_class(hint):
-            arguments[field.name] = hint(**_arguments(hint, found, own))
+            arguments[field.name] = hint(**_arguments(hint, found, own, given))
+        elif GIVEN_FIELD in field.metadata:
+            arguments[field.name] = given
         elif TOPIC_DEFAULTS_FIELD in field.metadata:
             arguments[field.name] = _topic_defaults(found)
         elif LISTENER_VALUES_FIELD in field.metadata:

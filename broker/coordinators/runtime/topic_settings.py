@@ -14,8 +14,8 @@ topic itself stays.
 `__transaction_state` decides whether transactions are committed. It therefore never elects an
 unclean leader, and has its own minimum of in-sync replicas (transaction.state.log.min.isr). With
 two replicas, the cluster's minimum applies instead, because a minimum of 2 would stop all
-transactions while one broker is down. `__consumer_offsets` follows the cluster in both, as in
-Kafka.
+transactions while one broker is down. Only a new topic gets that minimum, and only if the operator
+has set it. `__consumer_offsets` follows the cluster in both, as in Kafka.
 
 `__share_group_state` has its own minimum in the same way. Its coordinator deletes outdated records
 itself, so neither compaction nor retention may remove any.

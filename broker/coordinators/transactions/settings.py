@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from ottla.core.broker_configs import TRANSACTION_PARTITION_VERIFICATION
 from ottla.core.config_spec import INT_MAX
-from storage.setting_fields import run_time_setting, setting
+from storage.setting_fields import given_names, run_time_setting, setting
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +58,8 @@ class TransactionSettings:
     topic_min_isr: int = setting(
         "transaction.state.log.min.isr",
         2,
-        "The min.insync.replicas of __transaction_state. With two replicas, the default of topics "
-        "holds.",
+        "The min.insync.replicas of __transaction_state. If this is not set and the topic has two "
+        "replicas, the default of topics applies.",
         minimum=1,
     )
     verifies_partitions: bool = run_time_setting(TRANSACTION_PARTITION_VERIFICATION)
@@ -83,3 +83,11 @@ class TransactionSettings:
     """Size limit of one batch of records. A larger record gets its own batch."""
     partitions_max: int = 10_000
     """Limit for one transaction, because its record contains all partitions."""
+    given: frozenset[str] = given_names()
+
+    @property
+    def chosen_topic_settings(self) -> dict[str, str]:
+        """A minimum that the operator has set applies to a new topic of any size."""
+        if "transaction.state.log.min.isr" not in self.given:
+            return {}
+        return {"min.insync.replicas": str(self.topic_min_isr)}

@@ -97,6 +97,7 @@ class TransactionCoordinator:
             controller,
             replication_setting="transaction.state.log.replication.factor",
             min_isr=settings.topic_min_isr,
+            settings=settings.chosen_topic_settings,
         )
         self.runtime: CoordinatorRuntime[TransactionMachine] = CoordinatorRuntime(
             TOPIC,

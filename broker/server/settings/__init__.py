@@ -49,6 +49,7 @@ from storage.setting_fields import (
     CONTROLLER_ROLE,
     SASL_LISTENER,
     TLS_LISTENER,
+    given_names,
     listener_values,
     section,
 )
@@ -84,8 +85,7 @@ class NodeSettings:
     audit: AuditSettings = section(BROKER_ROLE)
     web: WebSettings = section(BROKER_ROLE, "http.listener")
     of_listeners: Mapping[str, Mapping[str, Any]] = listener_values()
-    given: frozenset[str] = frozenset()
-    """The names of the settings that the file or the environment has."""
+    given: frozenset[str] = given_names()
     remarks: tuple[str, ...] = ()
     """Sentences about what was given to the node and is not used; `validate` returns them."""
 

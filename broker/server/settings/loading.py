@@ -35,5 +35,5 @@ def load_node_settings(path: str, environment: dict[str, str]) -> Loaded[NodeSet
         }
         hints = [*unknown_names(text, names), *remarks(others, names)]
         raise ConfigError("; ".join([str(error), *hints])) from None
-    given, said = frozenset(loaded.sources.keys() & names.keys()), remarks(environment, names)
-    return replace(loaded, settings=replace(loaded.settings, given=given, remarks=said))
+    said = remarks(environment, names)
+    return replace(loaded, settings=replace(loaded.settings, remarks=said)) if said else loaded

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ottla.core.config_spec import INT_MAX
-from storage.setting_fields import setting
+from storage.setting_fields import given_names, setting
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,8 +29,8 @@ class ShareStateSettings:
     topic_min_isr: int = setting(
         "share.coordinator.state.topic.min.isr",
         2,
-        "The min.insync.replicas of __share_group_state. With two replicas, the default of topics "
-        "applies.",
+        "The min.insync.replicas of __share_group_state. If this is not set and the topic has two "
+        "replicas, the default of topics applies.",
         minimum=1,
     )
     topic_segment_bytes: int = setting(
@@ -64,3 +64,11 @@ class ShareStateSettings:
     )
     outdated_records_max: int = 10_000
     """A partition with more is pruned at once, because a new leader has to replay all of them."""
+    given: frozenset[str] = given_names()
+
+    @property
+    def chosen_topic_settings(self) -> dict[str, str]:
+        """A minimum that the operator has set applies to a new topic of any size."""
+        if "share.coordinator.state.topic.min.isr" not in self.given:
+            return {}
+        return {"min.insync.replicas": str(self.topic_min_isr)}

@@ -49,7 +49,10 @@ class StateTopic(InternalTopic):
             controller,
             replication_setting="share.coordinator.state.topic.replication.factor",
             min_isr=settings.topic_min_isr,
-            settings={"segment.bytes": str(settings.topic_segment_bytes)},
+            settings={
+                "segment.bytes": str(settings.topic_segment_bytes),
+                **settings.chosen_topic_settings,
+            },
         )
 
     @property
