@@ -101,17 +101,21 @@ def _rings(
     brokers: Sequence[UsableBroker], replication_factor: int, seed: int
 ) -> tuple[list[UsableBroker], list[UsableBroker]]:
     """The ring of the live brokers, and that of the fenced ones."""
+    # Kafka's words, which programs match.
+    refusal = f"Unable to replicate the partition {replication_factor} time(s)"
     if replication_factor > len(brokers):
         raise ProtocolError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
-            f"the replication factor {replication_factor} is above the number of brokers, "
-            f"{len(brokers)}: start more brokers or ask for fewer replicas",
+            f"{refusal}: The target replication factor of {replication_factor} cannot be reached "
+            f"because only {len(brokers)} broker(s) are registered. Start more brokers or ask for "
+            "fewer replicas.",
         )
     live = _ring([broker for broker in brokers if broker.live], seed)
     if not live:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
-            "no broker is live, so none could lead a partition: wait until one has started",
+            f"{refusal}: All brokers are currently fenced; no broker is live, so wait until one "
+            "has started.",
         )
     return live, _ring([broker for broker in brokers if not broker.live], seed)
 

@@ -50,6 +50,11 @@ MODULES = (
     "ottla.record.walk",
     "ottla.testing",
 )
+THROTTLES = (
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+)
 ROUTES = ("/metrics", "/health/live", "/health/ready")
 TYPE = re.compile(r"# TYPE (\S+) (\S+)")
 SAMPLE = re.compile(r"([a-zA-Z_:][\w:]*)(?:\{(.*)\})? \S+")
@@ -147,6 +152,9 @@ def of_a_cluster(cluster: Cluster) -> dict:
     node = cluster.node_ids[0]
     _use(cluster.bootstrap)
     with Admin(cluster.bootstrap) as admin:
+        # A broker lists a throttle only while it is set.
+        throttles = [ConfigChange(name, ConfigOperation.SET, str(2**40)) for name in THROTTLES]
+        admin.alter_configs(ConfigResource(ResourceKind.BROKER, str(node)), throttles)
         settings = {
             kind.name.lower(): sorted(
                 entry.name for entry in admin.describe_configs(ConfigResource(kind, name))

@@ -38,8 +38,13 @@ def error_text(futures: dict[str, Future[None]]) -> str:
         (NewTopic("old.one", 1, 1), "Topic 'old.one' already exists."),
         (NewTopic("old_one", 1, 1), "Topic 'old_one' collides with existing topic: old.one"),
         (NewTopic("a/b", 1, 1), "Topic name is invalid: "),
+        (
+            NewTopic("a", 1, 4),
+            "Unable to replicate the partition 4 time(s): The target replication factor of 4 "
+            "cannot be reached because only 1 broker(s) are registered.",
+        ),
     ],
-    ids=["name", "value", "exists", "collision", "character"],
+    ids=["name", "value", "exists", "collision", "character", "replicas"],
 )
 def test_a_refused_topic_has_kafkas_text(
     admin: AdminClient, topic: NewTopic, beginning: str

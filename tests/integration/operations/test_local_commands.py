@@ -159,7 +159,7 @@ ELSEWHERE = ["--data", "new", "--port", FREE_PORT]
 @pytest.mark.parametrize(
     ("arguments", "code", "sentence"),
     [
-        (["topic", "create", "t", "--replication-factor", "3"], 1, "above the number of brokers"),
+        (["topic", "create", "t", "--replication-factor", "3"], 1, "broker(s) are registered"),
         (["topic", "create", "a b"], 2, "not a legal topic name"),
         (["topic", "create", "t", "--config", "retention.ms=soon"], 1, "retention.ms"),
         (["topic", "describe", "nowhere"], 1, "topic 'nowhere' does not exist"),

@@ -205,7 +205,7 @@ def test_the_seed_decides_where_to_begin() -> None:
 
 
 def test_more_replicas_than_brokers_are_refused_with_both_numbers() -> None:
-    with pytest.raises(ProtocolError, match="3 is above the number of brokers, 2") as error:
+    with pytest.raises(ProtocolError, match="3 cannot be reached because only 2") as error:
         place(brokers(".."), 1, 3)
     assert error.value.code == ErrorCode.INVALID_REPLICATION_FACTOR
 
