@@ -196,7 +196,9 @@ class Broker:
         self.mirror = self._open_mirror(settings, cache, clock, tls)
         secret_key = settings.delegation_tokens.secret_key
         fetch_sessions = FetchSessionCache(
-            random.SystemRandom(), sessions_max=settings.fetching.sessions_max
+            random.SystemRandom(),
+            sessions_max=settings.fetching.sessions_max,
+            now_ms=clock.now_ms(),
         )
         self.services = BrokerServices(
             node_id=settings.node_id,

@@ -23,6 +23,7 @@ from ottla.core.identifiers import Uuid
 from ottla.core.slicing import FREE_STEPS, detach, pause
 
 if TYPE_CHECKING:
+    from broker.api.fetching.history import FetchHistory
     from broker.replication.interfaces import Offsets
     from broker.replication.partition import Partition
 
@@ -31,6 +32,8 @@ NO_SESSION: Final = 0
 TopicKey: TypeAlias = "str | Uuid"
 """The topic's name in Fetch 0 to 12, and its id in later versions."""
 PartitionKey: TypeAlias = tuple[TopicKey, int]
+Fetcher: TypeAlias = tuple[str, str]
+"""The id and the host of a client."""
 
 _RANK: Final = attrgetter("rank")
 
@@ -93,6 +96,9 @@ class FetchSession:
         self.epoch = 1
         """The session epoch that the next request must have."""
         self.used_ms = 0
+        self.fetcher: Fetcher = ("", "")
+        self.history: FetchHistory | None = None
+        """Receives the partitions that leave the session."""
         self.is_closed = True
         self.partitions: dict[PartitionKey, FetchedPartition] = {}
         self.changed: dict[FetchedPartition, None] = {}
@@ -185,4 +191,6 @@ class FetchSession:
     def _release(self, partition: FetchedPartition) -> None:
         partition.unsubscribe()
         partition.session = None
+        if self.history is not None:
+            self.history.note(self.fetcher, partition.key, self.used_ms)
         self.changed.pop(partition, None)

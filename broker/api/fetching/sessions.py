@@ -21,17 +21,19 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from broker.api.fetching.fetched_partitions import (
     NO_SESSION,
     FetchedPartition,
+    Fetcher,
     FetchSession,
     PartitionKey,
     TopicKey,
 )
+from broker.api.fetching.history import FetchHistory
 from broker.api.fetching.implicit_session import ImplicitSession
 from broker.api.fetching.wire import Request, partition_size
 from broker.common.fair_share import Budget, Holders, owner_of
@@ -86,7 +88,9 @@ class FetchSessionCache:
         sessions_max: int = SESSIONS_MAX,
         partitions_max: int = PARTITIONS_MAX,
         eviction_ms: int = EVICTION_MS,
+        now_ms: int = 0,
     ) -> None:
+        self._history = FetchHistory(now_ms)
         self._random = source
         self._sessions_max = sessions_max
         self._partitions = Budget(budget.count_for(Use.SESSIONS, _PARTITION_BYTES, partitions_max))
@@ -116,6 +120,7 @@ class FetchSessionCache:
         forgotten: Iterable[PartitionKey],
         now_ms: int,
         owner: str = "",
+        fetcher: Fetcher = ("", ""),
     ) -> FetchContext:
         """Apply a request to its session, and return the partitions that it fetches.
 
@@ -136,7 +141,7 @@ class FetchSessionCache:
             return FetchContext(session, is_full=False)
         self.close(session_id)
         session = FetchSession(by_topic_id, owner)
-        self._all[session] = None
+        self._begin(session, fetcher, now_ms)
         for partition in paced(partitions):
             session.put(partition)
         if session_epoch == INITIAL_EPOCH:
@@ -201,7 +206,8 @@ class FetchSessionCache:
             self._close(session)
             owner = owner_of(client.principal, client.host)
             session = self._implicit[client] = ImplicitSession(version, committed_only, owner)
-            session.is_closed, self._all[session], self._open[session] = False, None, None
+            self._begin(session, (client.client_id or "", client.host), now_ms)
+            session.is_closed, self._open[session] = False, None
         session.used_ms = now_ms
         self._open.move_to_end(session)
         before = len(session.partitions)
@@ -216,6 +222,33 @@ class FetchSessionCache:
                 self._close(session)  # an unfinished update keeps the former partitions too
                 return None
         return session if is_complete and session.partitions else None
+
+    def _begin(self, session: FetchSession, fetcher: Fetcher, now_ms: int) -> None:
+        session.fetcher, session.history, session.used_ms = fetcher, self._history, now_ms
+        self._all[session] = None
+
+    def by_fetcher(self) -> dict[Fetcher, list[FetchSession]]:
+        """The sessions of each client, for `silent_ms`."""
+        found: dict[Fetcher, list[FetchSession]] = {}
+        for session in paced([*self._all]):
+            found.setdefault(session.fetcher, []).append(session)
+        return found
+
+    def silent_ms(
+        self,
+        fetcher: Fetcher,
+        sessions: Iterable[FetchSession],
+        keys: Sequence[PartitionKey],
+        now_ms: int,
+    ) -> int:
+        """How long a client with these sessions has fetched none of `keys`, at least."""
+        times_ms = [
+            now_ms if session.waiters else session.used_ms
+            for session in paced(sessions)
+            if any(key in session.partitions for key in keys)
+        ]
+        times_ms += [self._history.fetched_ms(fetcher, key) for key in keys]
+        return max(now_ms - max(times_ms), 0)
 
     def read_all_again(self) -> None:
         """Rights have changed, which no replica reports."""
@@ -243,7 +276,7 @@ class FetchSessionCache:
         session_id = self._random.randrange(1, _EPOCH_MAX)
         while session_id in self._sessions:
             session_id = self._random.randrange(1, _EPOCH_MAX)
-        session.session_id, session.used_ms, session.is_closed = session_id, now_ms, False
+        session.session_id, session.is_closed = session_id, False
         self._sessions[session_id], self._open[session] = session, None
         self._holders.add(session_id, owner)
         self._partitions.add(owner, count)

@@ -12,7 +12,8 @@ value of a secret is never reported.
 Clients cannot reach a controller that is no broker. Any broker reports which program it runs: the
 broker asks the active controller, which knows the program of each voter.
 
-A request for a group can also name entries with its records in flight (`InFlightEntries`).
+A request for a group can also name entries with its records in flight (`InFlightEntries`),
+and entries that show whether its members read (silence.py).
 A reserved name of a topic lists the deleted topics (deleted_topics.py), and one of a broker lists
 users (accounts.py). Another one reports the address of the schema registry to every client.
 """
@@ -41,6 +42,7 @@ from broker.api.configs.resources import (
     kind_of,
 )
 from broker.api.handlers.deleted_topics import deleted_topic_entries
+from broker.api.handlers.silence import silence_entries
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, ResourceType
 from broker.control.commands import ask
@@ -239,7 +241,9 @@ def _respond(
                 )
                 entries = _describe(services, resource, view, voters, defaults)
             if resource.resource_type == GROUP_TYPE and resource.configuration_keys:
-                entries += in_flight.of_group(resource.resource_name, resource.configuration_keys)
+                group_id, names = resource.resource_name, resource.configuration_keys
+                entries += in_flight.of_group(group_id, names)
+                entries += silence_entries(services, context.session, group_id, names)
             result.configs = entries
         except ProtocolError as error:
             result.error_code, result.error_message = int(error.code), error.message

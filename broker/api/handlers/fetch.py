@@ -106,6 +106,7 @@ def handle(
             ],
             now_ms=services.clock.now_ms(),
             owner=owner_of(context.session.principal, context.session.host),
+            fetcher=(context.client_id or "", context.session.host),
         )
     except ProtocolError as error:
         return FetchResponse(error_code=int(error.code))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from ottla.cli import common
@@ -33,7 +34,8 @@ def describe(
     """Show the state, the members and the lag of a group.
 
     'Oldest' is the age of the oldest unread record, and 'Cause' says why a partition lags. A
-    partition without a commit counts from the start of its log.
+    partition without a commit counts from the start of its log. The command names each member that
+    holds partitions with lag, and has not fetched them for two minutes.
 
     For a streams group, the command also shows the tasks of each member. For a share group, 'In
     flight' counts the records that are locked for a member. 'Deliveries' counts the unfinished
@@ -47,11 +49,17 @@ def describe(
       ottla group describe payments --json
     """
     from ottla.client.group_progress import positions_of, progress_of, total_lag
+    from ottla.client.stalled_members import REMEDY, stalled_members
 
     with common.admin(bootstrap) as admin:
         found = admin.describe_group(group_id)
         is_share = found.type == "share"
         progress = progress_of(admin, positions_of(admin, found))
+        stalled = stalled_members(admin.cluster, [(found, progress)])
+        unfetched = {key for one in stalled for key in one.partitions}
+        progress = [
+            replace(row, cause="not fetching") if row.key in unfetched else row for row in progress
+        ]
         rows = _share_rows(admin, found, progress) if is_share else _committed_rows(progress)
     total, is_partial = total_lag(progress)
     if json_output:
@@ -66,6 +74,9 @@ def describe(
                 "lag": total,
                 "is_lag_partial": is_partial,
                 "members": [_member_json(member) for member in found.members],
+                "stalled_members": [
+                    {"member": one.member.member_id, "silent_ms": one.silent_ms} for one in stalled
+                ],
                 "offsets": rows,
             }
         )
@@ -83,6 +94,8 @@ def describe(
     else:
         _print_committed_rows(rows)
     _explain(progress)
+    for one in stalled:
+        note(visible(f"The {one}; {REMEDY}."))
 
 
 def lag_text(total: int | None, *, is_partial: bool) -> str:

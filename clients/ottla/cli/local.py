@@ -201,7 +201,7 @@ def doctor(
     """Connect to every address, check every node, and explain each problem and its remedy.
 
     The exit code is 0 if there is no problem, else 1. Hints, such as unmet items of the
-    production checklist, do not change it.
+    production checklist and consumers that have stopped fetching, do not change it.
 
     Examples:
 
@@ -210,7 +210,7 @@ def doctor(
       ottla doctor --bootstrap broker.example:9092 --http controller.example:9404
     """
     from ottla.tools.local.checklist import lacks_required, with_checklist
-    from ottla.tools.local.doctor import diagnose, load_hints
+    from ottla.tools.local.doctor import diagnose, urgent_hints
     from ottla.tools.local.health import observe_for_doctor
 
     cluster, target = chosen_cluster(context, data, bootstrap, check_address=False)
@@ -236,7 +236,7 @@ def doctor(
         if diagnosis.healthy:
             summary = all_is_well(facts, has_risks=lacks_required(diagnosis))
             out.print(f"[green]✓[/green] {summary}", soft_wrap=True)
-        for hint in diagnosis.hints if health.healthy else load_hints(facts):
+        for hint in diagnosis.hints if health.healthy else urgent_hints(facts):
             out.print(f"[dim]Hint: {escape(str(hint))}.[/dim]", soft_wrap=True)
     if not diagnosis.healthy:
         raise typer.Exit(_EXIT_FAILED)

@@ -19,7 +19,9 @@ if TYPE_CHECKING:
     from ottla.client.admin import Admin
     from ottla.client.leaders import TopicPartition
 
-Cause = Literal["no leader", "no consumer", "open transaction", "no commit", "stuck"]
+Cause = Literal[
+    "no leader", "no consumer", "open transaction", "no commit", "stuck", "not fetching"
+]
 CAUSES: Final[Mapping[Cause, str]] = {
     "no leader": "the partition has no leader that responds, so its lag is not known",
     "no consumer": "records wait, and no member of the group has the partition",
@@ -28,6 +30,7 @@ CAUSES: Final[Mapping[Cause, str]] = {
     "not commit, or has begun at the end",
     "stuck": "records wait, and the offset does not move. Look at the oldest unread record, and at "
     "the consumer's log",
+    "not fetching": "records wait, and the member that has the partition does not ask for them",
 }
 _HIDDEN: Final = (
     ErrorCode.GROUP_ID_NOT_FOUND,

@@ -110,6 +110,8 @@ class ClusterFacts:
     """Only those that the checklist needs."""
     voter_hosts: Sequence[str] = ()
     has_quotas: bool | None = None
+    stalled_members: Sequence[Finding] = ()
+    """The members of groups that do not fetch their partitions."""
     unread: Sequence[str] = ()
     """What the checklist needs and the cluster has not shown, such as "broker 2"."""
 
@@ -147,7 +149,7 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
         findings += [*_views(facts), *_voters(facts), *_partitions(facts, pause)]
         findings += _shared_machines(facts)
     findings += [*_archives(facts), *_disk(facts)]
-    return Diagnosis(findings, [*load_hints(facts), *backup_hints(facts)])
+    return Diagnosis(findings, [*urgent_hints(facts), *backup_hints(facts)])
 
 
 def _nodes(facts: ClusterFacts) -> Iterator[Finding]:
@@ -362,6 +364,12 @@ def _archives(facts: ClusterFacts) -> Iterator[Finding]:
             f"the backup is incomplete: broker {', '.join(map(str, lacking))} has no archive",
             "set the same ottla.archive.url on all brokers, and restart those that lack it",
         )
+
+
+def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    """The hints that matter even beside findings. A stalled member is its client's problem."""
+    yield from facts.stalled_members
+    yield from load_hints(facts)
 
 
 def load_hints(facts: ClusterFacts) -> Iterator[Finding]:

@@ -17,10 +17,12 @@ from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.connection import Address
 from ottla.client.demotion import demoted_brokers
 from ottla.client.errors import AuthenticationError, UnsupportedApiError
+from ottla.client.group_progress import lags_of, positions_of_all
 from ottla.client.model import BrokerDescription, OffsetSpec, TopicDescription
 from ottla.client.options import ClientOptions
 from ottla.client.quotas import QuotaEntity
 from ottla.client.security import Security
+from ottla.client.stalled_members import REMEDY, stalled_members
 from ottla.client.survey import MIN_ISR, hosts_other_topics, topic_settings
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.host import HOST_SETTING, HostReport
@@ -32,6 +34,7 @@ from ottla.tools.local.doctor import (
     AddressFacts,
     BrokerPlace,
     ClusterFacts,
+    Finding,
     NodeFacts,
     PartitionFacts,
     ReportedProblem,
@@ -44,6 +47,8 @@ DIAL_SECONDS_MAX = 3.0
 QUORUM_SECONDS_MAX = 2.0
 QUORUM_ATTEMPTS_MAX = 2
 VOTER_SILENT_MS = 5_000
+GROUPS_MAX = 1_000
+"""The doctor looks for stalled members in this many stable groups."""
 
 
 def brokers_seen(
@@ -305,7 +310,20 @@ def observe_for_doctor(
             observed = _with_topics_and_quorum(
                 observed, admin, has_quorum=controller_id is not None
             )
+            if all(one.error is None for one in addresses if one.address in advertised):
+                observed = replace(observed, stalled_members=_stalled_members(admin))
     return _with_brokers(observed, security)
+
+
+def _stalled_members(admin: Admin) -> list[Finding]:
+    try:
+        stable = [one for one in admin.list_groups() if one.state == "Stable"]
+        positions = positions_of_all(admin, stable[:GROUPS_MAX])
+        lags = lags_of(admin, positions, may_read=lambda topic: False)
+        groups = zip((one.group for one in positions), lags, strict=True)
+        return [Finding(str(one), REMEDY) for one in stalled_members(admin.cluster, groups)]
+    except OttlaError:
+        return []
 
 
 def _with_topics_and_quorum(facts: ClusterFacts, admin: Admin, *, has_quorum: bool) -> ClusterFacts:

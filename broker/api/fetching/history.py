@@ -1,0 +1,35 @@
+"""When clients last fetched the partitions that have left their fetch sessions. Pure.
+
+A session knows when it was used, so a fetch pays nothing for this history. Only a partition that
+leaves a session is written down.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Hashable
+from typing import Final
+
+ENTRIES_MAX: Final = 50_000
+
+
+class FetchHistory:
+    """The history may place a fetch too late, but never too early. Times are monotonic."""
+
+    __slots__ = ("_complete_since_ms", "_fetched_ms")
+
+    def __init__(self, now_ms: int) -> None:
+        self._complete_since_ms = now_ms
+        """Any client may have fetched any partition until then."""
+        self._fetched_ms: OrderedDict[int, int] = OrderedDict()
+        """By a hash, which bounds the memory: a client id can have any length."""
+
+    def note(self, fetcher: Hashable, partition: Hashable, fetched_ms: int) -> None:
+        key, entries = hash((fetcher, partition)), self._fetched_ms
+        entries[key] = max(fetched_ms, entries.pop(key, fetched_ms))
+        if len(entries) > ENTRIES_MAX:
+            self._complete_since_ms = max(self._complete_since_ms, entries.popitem(last=False)[1])
+
+    def fetched_ms(self, fetcher: Hashable, partition: Hashable) -> int:
+        since_ms = self._complete_since_ms
+        return max(since_ms, self._fetched_ms.get(hash((fetcher, partition)), since_ms))

@@ -1,0 +1,54 @@
+"""The entries of DescribeConfigs that show whether a member reads (ottla/core/silence.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
+
+from broker.api.configs.entries import of_report
+from broker.api.security.access import Operation, ResourceType
+from ottla.core.silence import Reading, Silence
+from ottla.core.slicing import paced
+
+if TYPE_CHECKING:
+    from broker.api.handlers.services import BrokerServices
+    from broker.api.security.session import Session
+    from ottla.protocol.messages.describe_configs_response import DescribeConfigsResourceResult
+
+
+def silence_entries(
+    services: BrokerServices, session: Session, group_id: str, names: Iterable[str]
+) -> Iterator[DescribeConfigsResourceResult]:
+    """The entries among `names`. They need Describe on the group and on the topic, as OffsetFetch
+    does. An entry is left out, like an unknown name, if a right is missing."""
+    allows, sessions = services.authorizer.allows, services.fetch_sessions
+    by_fetcher = None
+    for name in paced(names):
+        reading = Reading.named(name)
+        if reading is None or not (
+            allows(session, Operation.DESCRIBE, ResourceType.GROUP, group_id)
+            and allows(session, Operation.DESCRIBE, ResourceType.TOPIC, reading.topic)
+        ):
+            continue
+        if (topic_id := services.metadata.state.topic_ids.get(reading.topic)) is None:
+            continue
+        if by_fetcher is None:
+            by_fetcher = sessions.by_fetcher()
+        fetcher = reading.client_id, reading.host
+        keys = (reading.topic, reading.partition), (topic_id, reading.partition)
+        fetch_ms = sessions.silent_ms(
+            fetcher, by_fetcher.get(fetcher, ()), keys, services.clock.now_ms()
+        )
+        silence = Silence(fetch_ms, _commit_ms(services, group_id, reading))
+        yield of_report(name, silence.encode())
+
+
+def _commit_ms(services: BrokerServices, group_id: str, reading: Reading) -> int | None:
+    owner = services.groups.partition_of(group_id)
+    machine = None if owner is None else services.groups.runtime.machine_at(owner.index)
+    if machine is None:
+        return None
+    committed = machine.offsets.of_group(group_id).get(reading.topic, {}).get(reading.partition)
+    if committed is None:
+        return None
+    return max(services.clock.timestamp_ms() - committed.commit_timestamp_ms, 0)

@@ -1,0 +1,70 @@
+"""How long a consumer has left a partition alone, as a broker reports it to Ottla's tools.
+
+Kafka's protocol has no field for this. It is a read-only entry among the settings of the group,
+which DescribeConfigs returns only if a request names it. Apache Kafka ignores the name.
+
+    name    ottla.silence.["CLIENT ID", "HOST", "TOPIC", PARTITION]
+    value   {"fetch_ms": 130000, "commit_ms": null}
+
+A fetch names neither its group nor its member, so the client id and the host stand for the member.
+A reader ignores further keys of the value.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass
+from typing import Final, NamedTuple
+
+from ottla.core.errors import DecodeError
+
+PREFIX: Final = "ottla.silence."
+
+
+class Reading(NamedTuple):
+    """A client, and a partition that it should read."""
+
+    client_id: str
+    host: str
+    topic: str
+    partition: int
+
+    @property
+    def entry_name(self) -> str:
+        return PREFIX + json.dumps(self)
+
+    @classmethod
+    def named(cls, name: str) -> Reading | None:
+        """The inverse of `entry_name`. None for any other name."""
+        try:
+            fields = json.loads(name.removeprefix(PREFIX)) if name.startswith(PREFIX) else None
+        except (ValueError, RecursionError):
+            return None
+        match fields:
+            case [str(client_id), str(host), str(topic), int(partition)]:
+                return cls(client_id, host, topic, partition)
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class Silence:
+    """What one broker knows of a `Reading`."""
+
+    fetch_ms: int
+    """The client has not fetched the partition from this broker for at least this long."""
+    commit_ms: int | None
+    """The age of the group's last commit for the partition. None if there is no commit, or if this
+    broker is not the group's coordinator."""
+
+    def encode(self) -> str:
+        return json.dumps(asdict(self))
+
+    @classmethod
+    def decode(cls, text: str) -> Silence:
+        """The inverse of `encode`. DecodeError."""
+        try:
+            value = json.loads(text)
+            commit_ms = value["commit_ms"]
+            return cls(int(value["fetch_ms"]), None if commit_ms is None else int(commit_ms))
+        except (ValueError, LookupError, TypeError) as error:
+            raise DecodeError(f"not a report of a consumer's silence: {text[:100]!r}") from error
