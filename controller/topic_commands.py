@@ -103,13 +103,15 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
 def first_leader_epochs(deleted: Iterable[DeletedTopic]) -> dict[str, int]:
     """The leader epoch with which new partitions begin, by topic name, unless it is 0.
 
-    Epochs continue where a deleted topic of the same name left them. librdkafka ignores a leader
-    whose epoch is below the one that it has seen, even if the topic id differs (its issue 4898).
+    They begin above the epochs of a deleted topic of the same name, if those ever left 0.
+    librdkafka ignores a leader whose epoch is below the one that it has seen, even if the topic id
+    differs (its issue 4898). An equal epoch would make Java's consumer take the new log for the old
+    one, and skip its records.
     """
     epochs: dict[str, int] = {}
     for topic in deleted:
-        if topic.leader_epoch > epochs.get(topic.name, 0):
-            epochs[topic.name] = topic.leader_epoch
+        if topic.leader_epoch:
+            epochs[topic.name] = max(topic.leader_epoch + 1, epochs.get(topic.name, 0))
     return epochs
 
 

@@ -142,7 +142,7 @@ def with_two_failovers(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("undelete_ms", [0, 100])
-@pytest.mark.parametrize(("level", "leader_epoch"), [(28, 0), (29, 2)])
+@pytest.mark.parametrize(("level", "leader_epoch"), [(28, 0), (29, 3)])
 def test_a_recreated_topic_continues_the_leader_epochs_from_level_29_on(
     level: int, leader_epoch: int, undelete_ms: int
 ) -> None:
@@ -164,4 +164,4 @@ def test_an_undeleted_topic_continues_the_leader_epochs_of_a_later_topic_of_its_
     with_two_failovers(cluster)
     delete(cluster)
     undelete(cluster, topic_id)
-    assert cluster.partition().leader_epoch == 2
+    assert cluster.partition().leader_epoch == 3
