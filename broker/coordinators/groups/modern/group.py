@@ -23,6 +23,8 @@ from broker.coordinators.groups.modern.records import (
 from broker.coordinators.runtime.partitions import GroupedPartitions, by_topic
 from ottla.core.slicing import FREE_STEPS, paced, pause
 
+FIRST_GROUP_EPOCH: Final = 1
+"""A new group has this epoch before any member joins, as in Kafka. Its first member gets 2."""
 JOIN_EPOCH: Final = 0
 LEAVE_EPOCH: Final = -1
 STATIC_LEAVE_EPOCH: Final = -2
@@ -87,7 +89,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
 
     @property
     def group_epoch(self) -> int:
-        return self.stored.group_epoch
+        return self.stored.group_epoch or FIRST_GROUP_EPOCH
 
     def current(self, member_id: str) -> CurrentT:
         return self.currents.get(member_id, self.NEW_MEMBER)
@@ -112,7 +114,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     @property
     def is_gone(self) -> bool:
         has_members = self.members or self.targets or self.currents
-        return not (self.group_epoch or self.assignment_epoch or has_members)
+        return not (self.stored.group_epoch or self.assignment_epoch or has_members)
 
     def epoch_record(self, stored: StoredEpoch | None) -> EpochRecord:
         return EpochRecord(self.group_id, stored, self.kind)

@@ -175,7 +175,7 @@ def topology_records(group: StreamsGroup, topology: Topology) -> list[ModernReco
         return []
     # A new group begins with an empty target in epoch 1. Members wait in that epoch for their first
     # tasks, since a heartbeat with epoch 0 would join again.
-    group_epoch = max(1, group.group_epoch)
+    group_epoch = group.group_epoch
     records: list[ModernRecord] = [
         group.epoch_record(StoredGroup(group_epoch)),
         group.target_epoch_record(group_epoch),

@@ -42,12 +42,12 @@ def test_a_member_joins_and_is_described(version: int) -> None:
         async with await ready_cluster() as cluster:
             await cluster.lead(index_of("g"))
             reply = await call(cluster, consumer_group_heartbeat, version, beat())
-            assert (reply.error_code, reply.member_id, reply.member_epoch) == (0, "m", 1)
+            assert (reply.error_code, reply.member_id, reply.member_epoch) == (0, "m", 2)
             assert reply.heartbeat_interval_ms == 5_000
             given = [(t.topic_id, t.partitions) for t in reply.assignment.topic_partitions]
             assert given == [(TOPIC_ID, [0, 1, 2])]
             owned = [TopicPartitions(TOPIC_ID, [0, 1, 2])]
-            stays = beat("m", 1, subscribed_topic_names=None, topic_partitions=owned)
+            stays = beat("m", 2, subscribed_topic_names=None, topic_partitions=owned)
             assert (await call(cluster, consumer_group_heartbeat, version, stays)).error_code == 0
             request = ConsumerGroupDescribeRequest(
                 ["g", "other"], include_authorized_operations=True
@@ -56,14 +56,14 @@ def test_a_member_joins_and_is_described(version: int) -> None:
             group, unknown = described.groups
             assert (group.group_state, group.group_epoch, group.assignment_epoch) == (
                 "Stable",
-                1,
-                1,
+                2,
+                2,
             )
             assert group.assignor_name == "uniform"
             assert group.authorized_operations == 3400
             assert unknown.error_code in (ErrorCode.NOT_COORDINATOR, ErrorCode.GROUP_ID_NOT_FOUND)
             [member] = group.members
-            assert (member.member_id, member.member_epoch) == ("m", 1)
+            assert (member.member_id, member.member_epoch) == ("m", 2)
             assert member.subscribed_topic_names == ["t"]
             assert member.assignment.topic_partitions[0].topic_name == "t"
             assert member.assignment == member.target_assignment
@@ -123,7 +123,7 @@ async def test_an_expression_matches_only_what_the_client_may_describe() -> None
         cluster.apply(
             AclAdded(Acl(ResourceType.TOPIC, PatternType.LITERAL, "to", "u", "*", *right))
         )
-        stays = beat("m", 1, subscribed_topic_names=None)
+        stays = beat("m", 2, subscribed_topic_names=None)
         extended = await call(cluster, consumer_group_heartbeat, 1, stays)
         topic_ids = {topic.topic_id for topic in extended.assignment.topic_partitions}
         assert topic_ids == {TOPIC_ID, hidden_id}
@@ -133,8 +133,8 @@ async def test_an_expression_matches_only_what_the_client_may_describe() -> None
     ("member_id", "epoch", "code"),
     [
         (None, -1, ErrorCode.NONE),
-        ("m", 1, ErrorCode.NONE),
-        ("m", 0, ErrorCode.STALE_MEMBER_EPOCH),
+        ("m", 2, ErrorCode.NONE),
+        ("m", 1, ErrorCode.STALE_MEMBER_EPOCH),
         ("x", 1, ErrorCode.UNKNOWN_MEMBER_ID),
     ],
 )

@@ -71,15 +71,15 @@ def test_a_producer_commits_while_its_group_waits_for_an_assignment() -> None:
 def test_members_of_the_consumer_protocol() -> None:
     driver = ConsumerDriver()
     driver.consumer_beat("m", 0, instance_id="i")
-    assert commit(driver, "m", 1) is ErrorCode.NONE
+    assert commit(driver, "m", 2) is ErrorCode.NONE
     assert commit(driver, "x", 9, instance_id="i") is UNKNOWN
-    assert commit(driver, "m", 2) is ErrorCode.STALE_MEMBER_EPOCH
-    assert commit(driver, "m", 2, is_transactional=True) is ErrorCode.STALE_MEMBER_EPOCH
-    assert commit(driver, "m", 2, is_old=True, is_transactional=True) is ILLEGAL
+    assert commit(driver, "m", 3) is ErrorCode.STALE_MEMBER_EPOCH
+    assert commit(driver, "m", 3, is_transactional=True) is ErrorCode.STALE_MEMBER_EPOCH
+    assert commit(driver, "m", 3, is_old=True, is_transactional=True) is ILLEGAL
     assert commit(driver, "m", -1, is_old=True, is_transactional=True) is ILLEGAL
     assert commit(driver, is_transactional=True) is ErrorCode.NONE
-    assert commit(driver, "m", 1, is_old=True) is ErrorCode.UNSUPPORTED_VERSION
-    assert commit(driver, "m", 1, is_old=True, is_transactional=True) is ErrorCode.NONE
+    assert commit(driver, "m", 2, is_old=True) is ErrorCode.UNSUPPORTED_VERSION
+    assert commit(driver, "m", 2, is_old=True, is_transactional=True) is ErrorCode.NONE
 
 
 @pytest.mark.parametrize("is_classic", [False, True])
@@ -124,7 +124,7 @@ def test_readers_that_name_themselves() -> None:
         return driver.decide(lambda m, ticket, turn: m.fetch(request, ticket, turn))
 
     assert isinstance(driver.response(read(None, -1)), list)
-    assert isinstance(driver.response(read("m", 1)), list)
+    assert isinstance(driver.response(read("m", 2)), list)
     assert driver.error(read("x", 1)) is UNKNOWN
     assert driver.error(read("m", 7)) is ErrorCode.STALE_MEMBER_EPOCH
     assert driver.error(read("c", 7)) is ILLEGAL

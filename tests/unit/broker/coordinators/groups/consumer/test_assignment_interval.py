@@ -33,13 +33,13 @@ def joined(count: int, driver: ConsumerDriver | None = None) -> ConsumerDriver:
 def test_members_that_join_within_the_interval_get_one_assignment() -> None:
     driver = joined(5)
     waiting = driver.response(driver.consumer_beat("late", 0))
-    assert (waiting.member_epoch, waiting.assignment) == (2, NOTHING)
+    assert (waiting.member_epoch, waiting.assignment) == (3, NOTHING)
     assert waiting.heartbeat_interval_ms == 1_000
     driver.advance(999)
-    driver.consumer_beat("late", 2)
-    assert driver.consumers.assignment_epoch == 2
+    driver.consumer_beat("late", 3)
+    assert driver.consumers.assignment_epoch == 3
     driver.advance(1)
-    assert driver.response(driver.consumer_beat("late", 2)).member_epoch == 6
+    assert driver.response(driver.consumer_beat("late", 3)).member_epoch == 7
     assert [*map(len, driver.consumers.targets.values())] == [LARGE // 6] * 6
 
 
@@ -49,26 +49,26 @@ def test_members_that_leave_within_the_interval_get_one_assignment() -> None:
     for number in (1, 2, 3):
         driver.consumer_beat(f"m{number}", -1)
         driver.consumer_beat("m5", driver.consumers.current("m5").member_epoch)
-    assert (driver.consumers.assignment_epoch, driver.consumers.group_epoch) == (7, 9)
+    assert (driver.consumers.assignment_epoch, driver.consumers.group_epoch) == (8, 10)
 
 
 def test_a_small_group_never_waits_and_no_group_without_an_interval() -> None:
     never = replace(SETTINGS, consumer_assignment_interval_ms=0)
     for driver in (ConsumerDriver(partitions=100), ConsumerDriver(never, LARGE)):
-        assert joined(10, driver).consumers.assignment_epoch == 10
+        assert joined(10, driver).consumers.assignment_epoch == 11
 
 
 def test_a_member_that_is_left_alone_does_not_wait() -> None:
     driver = joined(2)
     driver.consumer_beat("m0", -1)
-    assert len(driver.response(driver.consumer_beat("m1", 2)).assignment) == LARGE
+    assert len(driver.response(driver.consumer_beat("m1", 3)).assignment) == LARGE
 
 
 def test_a_new_expression_is_resolved_with_the_rights_of_its_member_at_once() -> None:
     driver = joined(2)
     driver.consumer_beat("curious", 0, topics=(), regex=".*", hidden={"t"})
     assert driver.consumers.regexes[".*"].topics == ()
-    assert driver.consumers.assignment_epoch == 2
+    assert driver.consumers.assignment_epoch == 3
 
 
 def test_a_classic_member_does_not_join_again_until_the_assignment_is_due() -> None:

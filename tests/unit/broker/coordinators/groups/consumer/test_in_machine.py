@@ -39,8 +39,8 @@ def joined() -> GroupMachine:
 @pytest.mark.parametrize(
     ("member_id", "epoch", "code"),
     [
-        ("m", 1, None),
-        ("m", 2, ErrorCode.STALE_MEMBER_EPOCH),
+        ("m", 2, None),
+        ("m", 3, ErrorCode.STALE_MEMBER_EPOCH),
         ("x", 1, ErrorCode.UNKNOWN_MEMBER_ID),
         ("", -1, ErrorCode.UNKNOWN_MEMBER_ID),
     ],

@@ -164,7 +164,7 @@ def test_the_policy_says_who_may_change(policy: str, upgrades: bool, downgrades:
     if policy == "disabled":
         assert group.error(joining) is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
         return
-    assert group.response(joining).generation == 2
+    assert group.response(joining).generation == 3
     group.beat("n", -1)
     assert isinstance(group.group, ClassicGroup) is downgrades
 
@@ -269,7 +269,7 @@ def test_ids_are_given_first_and_joined_with_then() -> None:
         group.join(fresh_member_id="c", requires_known_member_id=True, protocols=PROTOCOLS)
     )
     assert (first.error, first.member_id) == (ErrorCode.MEMBER_ID_REQUIRED, "c")
-    assert group.response(group.join("c", protocols=PROTOCOLS)).generation == 2
+    assert group.response(group.join("c", protocols=PROTOCOLS)).generation == 3
     assert group.error(group.join("x", protocols=PROTOCOLS)) is ErrorCode.UNKNOWN_MEMBER_ID
     codes = group.response(group.leave(LeavingMember("c"), LeavingMember("x")))
     assert codes == [ErrorCode.NONE, ErrorCode.UNKNOWN_MEMBER_ID]
