@@ -103,7 +103,7 @@ def _member(services: BrokerServices, member: DescribedConsumer) -> Member:
         client_id=subscriber.client_id,
         client_host=subscriber.client_host,
         subscribed_topic_names=list(subscriber.topics),
-        subscribed_topic_regex=subscriber.regex or None,
+        subscribed_topic_regex=subscriber.regex,
         assignment=_assignment(services, member.assigned),
         target_assignment=_assignment(services, member.target),
         member_type=CONSUMER_MEMBER if subscriber.classic is None else CLASSIC_MEMBER,

@@ -152,22 +152,24 @@ def _fetched(
     partitions = [_partition(services, offset, stable) for offset in paced(fetched)]
     if group.topics is None:
         return _everything(services, version, group, fetched, partitions, may_describe)
-    topics = []
+    topics: list[OffsetFetchResponseTopics] = []
+    refused: list[OffsetFetchResponseTopics] = []  # they come last, as in Kafka
     rest = iter(partitions)
     for requested in paced(group.topics):
         name = None if version >= _BY_ID and not requested.name else requested.name
         found = [next(rest) for _ in requested.partition_indexes]
-        if name is not None and not may_describe.covers(name):
-            code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+        is_refused = name is None or not may_describe.covers(name)
+        if is_refused:
+            code = (
+                ErrorCode.UNKNOWN_TOPIC_ID if name is None else ErrorCode.TOPIC_AUTHORIZATION_FAILED
+            )
             found = [
-                OffsetFetchResponsePartitions(index, _NO_OFFSET, -1, "", code)
+                OffsetFetchResponsePartitions(index, _NO_OFFSET, -1, "", int(code))
                 for index in paced(requested.partition_indexes)
             ]
-        if name is None:
-            for partition in found:
-                partition.error_code = int(ErrorCode.UNKNOWN_TOPIC_ID)
-        topics.append(OffsetFetchResponseTopics(requested.name, requested.topic_id, found))
-    return OffsetFetchResponseGroup(group.group_id, topics)
+        entry = OffsetFetchResponseTopics(requested.name, requested.topic_id, found)
+        (refused if is_refused else topics).append(entry)
+    return OffsetFetchResponseGroup(group.group_id, topics + refused)
 
 
 def _everything(

@@ -55,7 +55,8 @@ CREATED_PARTITIONS_MAX: Final = 1_000
 """One heartbeat creates topics with this many partitions, or one larger topic."""
 _TASK_OFFSET_INTERVAL_MS: Final = 60_000
 _ACCEPTABLE_RECOVERY_LAG: Final = 10_000
-"""Kafka's defaults. Clients use the lag only for warm-up tasks, which no assignment has."""
+"""Kafka's defaults. Clients of version 0 use neither. Later ones use the lag only for warm-up
+tasks, which no assignment has."""
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE, ResourceType.TOPIC, by_handler=True, note="All topics of the topology."
 )
@@ -174,7 +175,7 @@ async def _create(
             return error.message
         refused = _refused(services, context, missing)
     if refused:
-        return f"the client needs the right CREATE for {some_of(refused)}"
+        return f"Unauthorized to CREATE on topics {some_of(refused)}."
     quota = MutationQuota(services.quotas, context.quota_client(), is_strict=True)
     failure = None
     topics: list[NewTopic] = []
@@ -208,7 +209,7 @@ def _response(
         member_id=member_id,
         member_epoch=result.member_epoch,
         heartbeat_interval_ms=result.heartbeat_interval_ms,
-        task_offset_interval_ms=_TASK_OFFSET_INTERVAL_MS,
+        task_offset_interval_ms=_TASK_OFFSET_INTERVAL_MS if version >= 1 else 0,
         acceptable_recovery_lag_long=_ACCEPTABLE_RECOVERY_LAG,
         status=[
             wire.Status(int(status), detail)

@@ -94,6 +94,15 @@ class GroupSettings(StreamsSettings):
         "The longest heartbeat interval that a consumer group may have as its own.",
         minimum=1,
     )
+    consumer_regex_refresh_interval_ms: int = setting(
+        "group.consumer.regex.refresh.interval.ms",
+        600_000,
+        "How often a consumer group evaluates its regular expressions again, with the rights of "
+        "the member that sends the next heartbeat. A change of topics or ACLs has this effect at "
+        "once.",
+        minimum=10_000,
+        maximum=INT_MAX,
+    )
     consumer_max_size: int = setting(
         "group.consumer.max.size",
         INT_MAX,

@@ -57,6 +57,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
         "may_be_classic",
         "pending",
         "regexes",
+        "regexes_due_ms",
         "view_version",
     )
 
@@ -68,6 +69,8 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
         self.regexes: dict[str, StoredRegex] = {}
+        self.regexes_due_ms = 0
+        """When to evaluate the expressions again, even if no topic has changed. Not in the log."""
         self.assigned_since: dict[str, dict[int, TopicPartitions]] = {}
         """The partitions that each member has not given up, by the epoch in which it received them.
 

@@ -9,7 +9,12 @@ from broker.coordinators.groups.consumer.records import StoredCurrent, StoredSub
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat, ConsumerHeartbeatResult
 from broker.coordinators.groups.consumer.step import Step, check_regex, take_step
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.modern.group import JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH
+from broker.coordinators.groups.modern.group import (
+    JOIN_EPOCH,
+    LEAVE_EPOCH,
+    SHOWN_LENGTH_MAX,
+    STATIC_LEAVE_EPOCH,
+)
 from broker.coordinators.groups.modern.reconciliation import check_epoch
 from broker.coordinators.groups.modern.records import MemberState
 from broker.coordinators.groups.settings import GroupSettings
@@ -34,7 +39,9 @@ def decide_heartbeat(
     allowed = settings.consumer_assignors
     if request.assignor is not None and request.assignor not in allowed:
         raise ProtocolError(
-            ErrorCode.UNSUPPORTED_ASSIGNOR, f"supported assignors: {', '.join(allowed)}"
+            ErrorCode.UNSUPPORTED_ASSIGNOR,
+            f"ServerAssignor {request.assignor[:SHOWN_LENGTH_MAX]} is not supported. "
+            f"Supported assignors: {', '.join(allowed)}.",
         )
     former_id = None
     if request.member_epoch == JOIN_EPOCH:
@@ -62,6 +69,7 @@ def decide_heartbeat(
         request.member_epoch != JOIN_EPOCH
         and member_id not in group.unconfirmed
         and request.topics is None
+        and request.regex is None
         and request.owned in (None, following.assigned)
         and following.assigned == current.assigned
     )

@@ -186,7 +186,7 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
                 member_id,
                 subscriber,
                 (current := group.current(member_id)).member_epoch,
-                current.assigned,
+                current.assigned | current.pending_revocation,
                 group.targets.get(member_id, NOTHING),
             )
             for member_id, subscriber in group.members.items()

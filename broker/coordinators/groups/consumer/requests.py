@@ -70,6 +70,7 @@ class DescribedConsumer:
     subscriber: StoredSubscriber
     member_epoch: int
     assigned: TopicPartitions
+    """Includes the partitions that the member has yet to give up."""
     target: TopicPartitions
 
 

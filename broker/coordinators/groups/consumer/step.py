@@ -10,7 +10,7 @@ Most steps change nothing, and read only the state of the one member.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any, Final
@@ -89,24 +89,30 @@ def take_step(
         _check_size(step.subscriber, settings)
         records.append(group.member_record(member_id, step.subscriber))
     epoch, target_epoch = group.group_epoch, group.assignment_epoch
-    may_assign = not group.assignment_wait_ms(turn.moment.now_ms)
+    now_ms = turn.moment.now_ms
+    may_assign = not group.assignment_wait_ms(now_ms)
     is_regex_known = not step.subscriber.regex or step.subscriber.regex in group.regexes
-    view_version = group.view_version
+    view_version, regexes_due_ms = group.view_version, group.regexes_due_ms
+    is_outdated = view.version != view_version or (bool(group.regexes) and now_ms >= regexes_due_ms)
     if is_changed and not may_assign and is_regex_known:
         # The step that assigns compares the topics, once for all members that join until then.
         records.append(group.next_epoch_record())
-    elif is_changed or view.version != view_version or (may_assign and epoch > target_epoch):
+    elif is_changed or is_outdated or (may_assign and epoch > target_epoch):
         members = dict(group.members)
         members.pop(known_id, None)
         members[member_id] = step.subscriber
-        regexes = _resolve(group, members, view, turn, settings, records, step.may_describe)
+        # A member that only joins must not take topics from members that have more rights.
+        renews = (is_outdated or not group.regexes) and step.may_describe is not None
+        kept = () if renews else {one.regex for m, one in members.items() if m != member_id}
+        regexes = _resolve(group, members, view, turn, settings, records, step.may_describe, kept)
         metadata_hash = _hash(members, regexes, view)
         if is_changed or (metadata_hash != group.stored.metadata_hash and epoch == target_epoch):
             epoch += 1
         if (stored := StoredEpoch(epoch, metadata_hash)) != group.stored:
             records.append(group.epoch_record(stored))
-        if step.may_describe is not None or not regexes:
+        if renews or not regexes:
             view_version = view.version
+            regexes_due_ms = now_ms + settings.consumer_regex_refresh_interval_ms
         if may_assign and epoch > target_epoch:
             assignor = choose_assignor(members, settings.consumer_assignors)
             former, target_epoch = targets, epoch
@@ -130,7 +136,7 @@ def take_step(
         )
         records.append(group.current_record(member_id, following))
     turn.records += records
-    group.view_version = view_version
+    group.view_version, group.regexes_due_ms = view_version, regexes_due_ms
     return following
 
 
@@ -141,7 +147,7 @@ def look_at_topics(
     if view.version == group.view_version:
         return group.group_epoch
     records: list[Record] = []
-    regexes = _resolve(group, group.members, view, turn, settings, records, None)
+    regexes = _resolve(group, group.members, view, turn, settings, records, None, group.regexes)
     metadata_hash = _hash(group.members, regexes, view)
     epoch = group.group_epoch
     if metadata_hash != group.stored.metadata_hash:
@@ -161,10 +167,12 @@ def _resolve(
     settings: GroupSettings,
     records: list[Record],
     may_describe: Callable[[str], bool] | None,
+    kept: Container[str],
 ) -> Mapping[str, StoredRegex]:
     """Return the topics that match each expression in use, and append a record for each change.
 
-    As in Kafka, the client whose request leads to this decides for all members.
+    The expressions in `kept` keep their topics. For the others, the rights of the client whose
+    request leads to this apply to all members, as in Kafka.
     """
     used = {member.regex for member in members.values() if member.regex}
     if not used and not group.regexes:
@@ -172,7 +180,7 @@ def _resolve(
     regexes: dict[str, StoredRegex] = {}
     for regex in sorted(used):
         known = group.regexes.get(regex)
-        if known is not None and may_describe is None:
+        if known is not None and regex in kept:
             regexes[regex] = known
             continue
         topics = tuple(filter(may_describe, paced(matching_topics(regex, view.topics))))

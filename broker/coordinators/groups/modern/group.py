@@ -21,6 +21,7 @@ from broker.coordinators.groups.modern.records import (
     UnitT,
 )
 from broker.coordinators.runtime.partitions import GroupedPartitions, by_topic
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import FREE_STEPS, paced, pause
 
 FIRST_GROUP_EPOCH: Final = 1
@@ -33,6 +34,8 @@ SMALL_SIZE_MAX: Final = 500
 MEMBER_SIZE: Final = 10
 """A group is small, and never waits for its next assignment, up to this many partitions. A member
 counts as MEMBER_SIZE partitions. Such an assignment takes a few milliseconds."""
+SHOWN_LENGTH_MAX: Final = 255
+"""The most characters of a client's text that a message repeats."""
 _UNGROUPED_MAX: Final = 2_000
 MemberT = TypeVar("MemberT")
 CurrentT = TypeVar("CurrentT")
@@ -93,6 +96,14 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
 
     def current(self, member_id: str) -> CurrentT:
         return self.currents.get(member_id, self.NEW_MEMBER)
+
+    def unknown_member(self, member_id: str) -> ProtocolError:
+        """Return UNKNOWN_MEMBER_ID in Kafka's words."""
+        return ProtocolError(
+            ErrorCode.UNKNOWN_MEMBER_ID,
+            f"Member {member_id[:SHOWN_LENGTH_MAX]} is not a member of group "
+            f"{self.group_id[:SHOWN_LENGTH_MAX]}.",
+        )
 
     # ---- the log
 

@@ -65,7 +65,7 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
             if known_id != member_id:
                 raise ProtocolError(ErrorCode.FENCED_INSTANCE_ID)
         if member_id not in self.members:
-            raise ProtocolError(ErrorCode.UNKNOWN_MEMBER_ID)
+            raise self.unknown_member(member_id)
 
     # ---- offsets
 

@@ -30,7 +30,10 @@ _NAMES_MAX: Final = 5
 
 
 class Status(IntEnum):
-    """A condition that a heartbeat's response reports. The values are those of the protocol."""
+    """A condition that a heartbeat's response reports. The values are those of the protocol.
+
+    Kafka Streams puts the details into its exceptions and logs, so they have Kafka's words.
+    """
 
     STALE_TOPOLOGY = 0
     MISSING_SOURCE_TOPICS = 1
@@ -75,7 +78,7 @@ def configure(topology: Topology, view: TopicsView) -> Configuration:
     existing = {name: count for name, (_, count) in found.items()}
     parts = topology.subtopologies
     if absent := [name for part in parts for name in part.sources if name not in existing]:
-        detail = f"source topics are missing: {some_of(absent)}"
+        detail = f"Source topics {some_of(absent)} are missing."
         return Configuration(metadata_hash, (Status.MISSING_SOURCE_TOPICS, detail))
     try:
         counts, task_counts = _counts(topology, existing)
@@ -88,7 +91,7 @@ def configure(topology: Topology, view: TopicsView) -> Configuration:
         if topic.name not in existing
     }
     if missing:
-        problem = Status.MISSING_INTERNAL_TOPICS, f"internal topics are missing: {some_of(missing)}"
+        problem = Status.MISSING_INTERNAL_TOPICS, f"Internal topics are missing: {some_of(missing)}"
         return Configuration(metadata_hash, problem, counts, missing=tuple(missing.values()))
     return Configuration(metadata_hash, None, counts, task_counts)
 
@@ -110,7 +113,8 @@ def _counts(
     for name, count in counts.items():
         if existing.get(name, count) != count:
             raise _WrongPartitions(
-                f"topic {name} has {existing[name]} partitions, but the topology needs {count}"
+                f"Existing topic {name} has different number of partitions: expected {count}, "
+                f"found {existing[name]}"
             )
     return counts, task_counts
 
@@ -147,4 +151,6 @@ def _copartition(part: Subtopology, counts: dict[str, int], existing: Mapping[st
     for names in part.copartitioned:
         if len({counts[name] for name in names}) > 1:
             listed = some_of(f"{name} has {counts[name]}" for name in names)
-            raise _WrongPartitions(f"joined topics need the same number of partitions: {listed}")
+            raise _WrongPartitions(
+                f"Following topics do not have the same number of partitions: [{listed}]"
+            )

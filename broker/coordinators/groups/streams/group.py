@@ -50,6 +50,8 @@ class Unstored:
 
     task_offsets: dict[str, TaskOffsets] = field(default_factory=dict)
     task_end_offsets: dict[str, TaskOffsets] = field(default_factory=dict)
+    first_assignment_ms: int = 0
+    """The end of the initial rebalance delay."""
     next_assignment_ms: int = 0
     next_description_ms: int = 0
     """The earliest time at which a member is asked again for the topology's description."""

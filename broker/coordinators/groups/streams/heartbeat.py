@@ -15,7 +15,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.modern.group import JOIN_EPOCH, pause_before_change
+from broker.coordinators.groups.modern.group import (
+    JOIN_EPOCH,
+    SHOWN_LENGTH_MAX,
+    pause_before_change,
+)
 from broker.coordinators.groups.modern.records import MemberState, ModernRecord
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.groups.streams import membership
@@ -53,7 +57,8 @@ def decide_heartbeat(
     else:
         membership.check_staying(group, request)
     if request.topology is not None and not group.members:
-        group.unstored = Unstored(next_assignment_ms=now_ms + rules.initial_rebalance_delay_ms)
+        due_ms = now_ms + rules.initial_rebalance_delay_ms
+        group.unstored = Unstored(first_assignment_ms=due_ms, next_assignment_ms=due_ms)
         group = _append(group, topology_records(group, request.topology), turn)
 
     configuration = group.configuration(view)
@@ -82,7 +87,7 @@ def decide_heartbeat(
     return StreamsHeartbeatResult(
         member_epoch=following.member_epoch,
         heartbeat_interval_ms=_interval_ms(group, member_id, rules, now_ms),
-        statuses=_statuses(group, member_id, configuration, rules),
+        statuses=_statuses(group, member_id, configuration, rules, now_ms),
         assignment=None if is_known else following.assigned,
         endpoint_epoch=table.endpoint_epoch,
         endpoints=None if request.endpoint_epoch == table.endpoint_epoch else table.rows,
@@ -116,7 +121,7 @@ def note_shutdown(group: StreamsGroup, request: StreamsHeartbeat, turn: Turn[Rec
 def _assign_if_due(
     group: StreamsGroup, configuration: Configuration, rules: StreamsRules, now_ms: int
 ) -> list[ModernRecord]:
-    if group.group_epoch <= group.assignment_epoch:
+    if group.group_epoch <= group.assignment_epoch or now_ms < group.unstored.first_assignment_ms:
         return []
     if configuration.problem is None:  # otherwise all tasks are revoked at once
         if now_ms < group.unstored.next_assignment_ms:
@@ -144,23 +149,30 @@ def _interval_ms(group: StreamsGroup, member_id: str, rules: StreamsRules, now_m
 
 
 def _statuses(
-    group: StreamsGroup, member_id: str, configuration: Configuration, rules: StreamsRules
+    group: StreamsGroup,
+    member_id: str,
+    configuration: Configuration,
+    rules: StreamsRules,
+    now_ms: int,
 ) -> dict[Status, str]:
+    """Return the statuses in Kafka's order."""
     member = group.members[member_id]
-    statuses = dict([configuration.problem] if configuration.problem else [])
+    statuses: dict[Status, str] = {}
     if member.topology_epoch < group.topology.topology_epoch:
         statuses[Status.STALE_TOPOLOGY] = (
-            f"the member has topology epoch {member.topology_epoch}, and the group has "
-            f"{group.topology.topology_epoch}"
-        )
-    if (requester := group.unstored.shutdown_by) is not None:
-        statuses[Status.SHUTDOWN_APPLICATION] = (
-            f"member {shown(requester)} asks all instances to stop"
+            f"The member's topology epoch {member.topology_epoch} is behind the group's topology "
+            f"epoch {group.topology.topology_epoch}."
         )
     if group.group_epoch > group.assignment_epoch:
-        statuses[Status.ASSIGNMENT_DELAYED] = (
-            "the group waits for the end of streams.initial.rebalance.delay.ms or "
-            "streams.assignment.interval.ms"
+        is_first = now_ms < group.unstored.first_assignment_ms
+        cause = "initial rebalance delay" if is_first else "assignment interval"
+        statuses[Status.ASSIGNMENT_DELAYED] = f"Assignment delayed due to the configured {cause}."
+    if configuration.problem:
+        statuses.update([configuration.problem])
+    if (requester := group.unstored.shutdown_by) is not None:
+        statuses[Status.SHUTDOWN_APPLICATION] = (
+            f"Streams group member {requester[:SHOWN_LENGTH_MAX]} encountered a fatal error and "
+            "requested a shutdown for the entire application."
         )
     if absent := set(rules.zone_tags) - dict(member.tags).keys():
         names = some_of(shown(f"client.tag.{tag}") for tag in absent)

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -155,3 +156,16 @@ async def test_an_unknown_topic_id() -> None:
         [topic] = reply.groups[0].topics
         assert topic.topic_id == FORMER_ID
         assert topic.partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_ID
+
+
+@in_loop
+async def test_refused_topics_follow_the_others_in_the_response() -> None:
+    async with await ready_cluster() as cluster:
+        await cluster.lead()
+        asked = request(10, 0)
+        topics = asked.groups[0].topics
+        assert topics is not None
+        topics.insert(0, replace(topics[0], topic_id=FORMER_ID))
+        reply = await call(cluster, offset_fetch, 10, asked)
+        codes = [topic.partitions[0].error_code for topic in reply.groups[0].topics]
+        assert codes == [ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_ID]

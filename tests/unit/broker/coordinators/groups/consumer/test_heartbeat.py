@@ -31,10 +31,10 @@ class Log(ConsumerDriver):
 def test_a_single_member_joins_and_leaves() -> None:
     log = Log()
     joined = log.beat("a", 0)
-    assert joined.member_epoch == 1
+    assert joined.member_epoch == 2
     assert joined.assignment == frozenset((TOPIC, index) for index in range(6))
     assert log.consumers.state.value == "Stable"
-    assert log.beat("a", 1).assignment is None
+    assert log.beat("a", 2).assignment is None
     log.beat("a", -1)
     assert log.consumers.state.value == "Empty"
     assert not log.consumers.currents
@@ -44,11 +44,11 @@ def test_a_changed_assignment_is_repeated_until_the_member_confirms_it() -> None
     log = Log()
     everything = log.beat("a", 0).assignment
     log.beat("b", 0)
-    kept = log.beat("a", 1).assignment
-    assert log.beat("a", 1).assignment == kept
-    log.beat("a", 1, kept)
-    assert log.beat("a", 2).assignment is None
-    assert log.beat("b", 2).assignment == log.beat("b", 2).assignment == everything - kept
+    kept = log.beat("a", 2).assignment
+    assert log.beat("a", 2).assignment == kept
+    log.beat("a", 2, kept)
+    assert log.beat("a", 3).assignment is None
+    assert log.beat("b", 3).assignment == log.beat("b", 3).assignment == everything - kept
     log.beat("b", -1)
     assert not log.consumers.unconfirmed
 
@@ -60,17 +60,17 @@ def test_a_partition_is_given_on_once_its_owner_has_confirmed() -> None:
     joined = log.beat("b", 0)
     assert joined.assignment == NOTHING
     assert joined.heartbeat_interval_ms == 500
-    kept = log.beat("a", 1, everything)
-    assert kept.member_epoch == 1
+    kept = log.beat("a", 2, everything)
+    assert kept.member_epoch == 2
     assert kept.assignment is not None
     assert len(kept.assignment) == 3
     assert log.beat("b", joined.member_epoch).assignment is None
-    assert log.beat("a", 1, everything).member_epoch == 1
+    assert log.beat("a", 2, everything).member_epoch == 2
     assert log.consumers.state.value == "Reconciling"
-    assert log.beat("a", 1, kept.assignment).member_epoch == 2
+    assert log.beat("a", 2, kept.assignment).member_epoch == 3
     taken = log.beat("b", joined.member_epoch, NOTHING).assignment
     assert taken == everything - kept.assignment
-    assert log.beat("b", 2).heartbeat_interval_ms == 5_000
+    assert log.beat("b", 3).heartbeat_interval_ms == 5_000
     assert log.consumers.state.value == "Stable"
 
 
@@ -78,8 +78,8 @@ def test_more_partitions_make_a_new_epoch() -> None:
     log = Log()
     log.beat("a", 0)
     log.view = TopicsView({"t": (TOPIC, 8)}, 1)
-    result = log.beat("a", 1)
-    assert result.member_epoch == 2
+    result = log.beat("a", 2)
+    assert result.member_epoch == 3
     assert result.assignment is not None
     assert len(result.assignment) == 8
 
@@ -101,7 +101,7 @@ def test_a_static_member_comes_back_to_its_partitions() -> None:
     assert log.refused("b", 0, instance_id="i") is ErrorCode.UNRELEASED_INSTANCE_ID
     log.beat("a", -2, instance_id="i")
     back = log.beat("b", 0, instance_id="i")
-    assert (back.assignment, back.member_epoch) == (had, 1)
+    assert (back.assignment, back.member_epoch) == (had, 2)
     assert set(log.consumers.members) == {"b"}
 
 
@@ -109,12 +109,12 @@ def test_who_does_not_heartbeat_or_revoke_in_time_is_removed() -> None:
     log = Log()
     everything = log.beat("a", 0).assignment
     log.beat("b", 0)
-    log.beat("a", 1, everything)
+    log.beat("a", 2, everything)
     log.advance(9_999)
-    log.beat("a", 1, everything)
+    log.beat("a", 2, everything)
     log.advance(1)
     assert set(log.consumers.members) == {"b"}
-    assert log.beat("b", 2).assignment == everything
+    assert log.beat("b", 3).assignment == everything
 
 
 def test_a_static_member_that_left_is_out_after_its_session() -> None:
@@ -122,9 +122,9 @@ def test_a_static_member_that_left_is_out_after_its_session() -> None:
     log.beat("a", 0, instance_id="i")
     log.beat("b", 0)
     log.beat("a", -2, instance_id="i")
-    assert log.refused("a", 1, instance_id="i") is ErrorCode.FENCED_MEMBER_EPOCH
+    assert log.refused("a", 2, instance_id="i") is ErrorCode.FENCED_MEMBER_EPOCH
     log.advance(44_999)
-    log.beat("b", 2)
+    log.beat("b", 3)
     assert set(log.consumers.members) == {"a", "b"}
     log.advance(1)
     assert set(log.consumers.members) == {"b"}
@@ -150,12 +150,12 @@ def test_regular_expressions_match_whole_names_and_follow_the_cluster() -> None:
     joined = log.beat("a", 0, topics=None, regex="t.?")
     assert joined.assignment == frozenset({(TOPIC, 0), (bytes([2] * 16), 0)})
     log.view = TopicsView({"t": (TOPIC, 1), "other": (bytes([3] * 16), 1)}, 2)
-    following = log.beat("a", 1, joined.assignment)
+    following = log.beat("a", 2, joined.assignment)
     assert following.assignment == frozenset({(TOPIC, 0)})
-    gone = log.beat("a", 1, following.assignment, topics=("other",), regex="")
+    gone = log.beat("a", 2, following.assignment, topics=("other",), regex="")
     assert not log.consumers.regexes
     assert gone.assignment == NOTHING  # what it has is not wanted any longer: it gives it up
-    assert log.beat("a", 1, NOTHING).assignment == frozenset({(bytes([3] * 16), 0)})
+    assert log.beat("a", 2, NOTHING).assignment == frozenset({(bytes([3] * 16), 0)})
 
 
 def test_the_assignor_is_voted_on() -> None:
@@ -176,5 +176,29 @@ def test_a_heartbeat_that_changes_nothing_writes_nothing() -> None:
     log.beat("a", 0)
     written = len(log.log)
     log.view = TopicsView({"t": (TOPIC, 6), "unrelated": (bytes([9] * 16), 4)}, 1)
-    log.beat("a", 1)
+    log.beat("a", 2)
     assert len(log.log) == written
+
+
+def test_a_described_member_has_its_partitions_until_it_has_given_them_up() -> None:
+    log = Log()
+    first = log.beat("a", 0)
+    log.beat("b", 0)
+    kept = log.beat("a", first.member_epoch, first.assignment).assignment
+
+    def described() -> TopicPartitions:
+        ticket = log.decide(lambda m, ticket, turn: m.ask(DescribeConsumers(GROUP), ticket, turn))
+        assigned: TopicPartitions = log.response(ticket).members[0].assigned
+        return assigned
+
+    assert described() == first.assignment != kept
+    log.beat("a", first.member_epoch, kept)
+    assert described() == kept
+
+
+def test_an_unknown_assignor_and_an_unknown_member_are_refused_in_kafkas_words() -> None:
+    log = Log()
+    refused = log.response(log.consumer_beat("a", 0, assignor="best"))
+    assert refused.message.startswith("ServerAssignor best is not supported. Supported assignors: ")
+    refused = log.response(log.consumer_beat("a", 2))
+    assert refused.message == f"Member a is not a member of group {GROUP}."

@@ -50,8 +50,8 @@ def test_repartition_topics_adapt_to_a_join(topology: Topology, counts: dict[str
     [
         (joining("c", "d"), {}, "c has 3, d has 4"),
         (joining("c", "x", fixed=7), {}, "c has 3, x has 7"),
-        (TOPOLOGY, {"t": 3, "keyed": 2}, "keyed has 2 partitions, but the topology needs 3"),
-        (TOPOLOGY, {"t": 3, "log": 4}, "log has 4 partitions, but the topology needs 3"),
+        (TOPOLOGY, {"t": 3, "keyed": 2}, "keyed has different number of partitions: expected 3"),
+        (TOPOLOGY, {"t": 3, "log": 4}, "partitions: expected 3, found 4"),
         (TOPOLOGY, {"t": 5_001}, "10002 tasks"),
     ],
 )

@@ -21,10 +21,22 @@ def test_an_empty_group_waits_for_more_members_and_then_between_assignments() ->
     assert list(b.beat().statuses) == [Status.ASSIGNMENT_DELAYED]
     driver.advance(1)
     assert len(a.beat().assignment) == len(b.beat().assignment) == 2
-    assert list(c.beat().statuses) == [Status.ASSIGNMENT_DELAYED]
+    assert c.beat().statuses == {
+        Status.ASSIGNMENT_DELAYED: "Assignment delayed due to the configured assignment interval."
+    }
     assert driver.streams.state is StreamsGroupState.ASSIGNING
     driver.advance(1_000)
     assert not c.beat().statuses
+
+
+def test_the_initial_delay_is_reported_before_missing_topics_in_kafkas_words() -> None:
+    driver = StreamsDriver()
+    driver.configs["streams.initial.rebalance.delay.ms"] = "3000"
+    driver.set_topics(t=2, keyed=2)
+    assert list(driver.thread("a").beat().statuses.values()) == [
+        "Assignment delayed due to the configured initial rebalance delay.",
+        "Internal topics are missing: log",
+    ]
 
 
 def test_tasks_follow_the_topics() -> None:
