@@ -178,7 +178,7 @@ def _add_topics(fake_broker: FakeBroker, changed: list[str]) -> bytes:
         machine=SimpleNamespace(low_watermark_offset=0, low_watermark_of_followers=0),
     )
     for each in fake_broker.partitions.values():
-        each.__dict__["begin_admission"] = lambda *_: None
+        each.__dict__["begin_admission"] = lambda *_, **__: None
     for topic in fake_broker.state.topics.values():
         for info in topic.partitions:
             info.__dict__.update(elr=(), last_known_elr=(), is_reassigning=True)
