@@ -13,6 +13,7 @@ import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.security.token.delegation.internals.DelegationTokenCache;
 import org.apache.kafka.coordinator.group.GroupCoordinator;
 import org.apache.kafka.metadata.BrokerState;
+import org.apache.kafka.metadata.KRaftMetadataCache;
 import org.apache.kafka.metadata.MetadataCache;
 import org.apache.kafka.security.CredentialProvider;
 import org.apache.kafka.server.BrokerLifecycleManager;
@@ -93,8 +94,8 @@ public class BrokerServer implements KafkaBroker {
         });
     }
 
-    public MetadataCache metadataCache() {
-        return View.of(MetadataCache.class, new MetadataView(broker));
+    public KRaftMetadataCache metadataCache() {
+        return View.of(KRaftMetadataCache.class, new MetadataView(broker));
     }
 
     public ReplicaManager replicaManager() {
