@@ -20,7 +20,6 @@ from broker.coordinators.groups.consumer.heartbeat import check_capacity
 from broker.coordinators.groups.consumer.records import ClassicSide, StoredCurrent, StoredSubscriber
 from broker.coordinators.groups.consumer.step import Step, look_at_topics, take_step
 from broker.coordinators.groups.kind import TopicsView
-from broker.coordinators.groups.modern.group import STATIC_LEAVE_EPOCH
 from broker.coordinators.groups.modern.records import MemberState, TopicPartitions
 from broker.coordinators.groups.requests import (
     HeartbeatRequest,
@@ -51,7 +50,7 @@ def decide_join(
     """Join the group, or take the member's next step.
 
     Raises INCONSISTENT_GROUP_PROTOCOL, UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID,
-    UNRELEASED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED or INVALID_REQUEST.
+    GROUP_MAX_SIZE_REACHED or INVALID_REQUEST.
     """
     if settings.consumer_migration_policy == "disabled":
         raise ProtocolError(
@@ -60,6 +59,7 @@ def decide_join(
         )
     if request.protocol_type != CONSUMER_PROTOCOL or not request.protocols:
         raise ProtocolError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "the members are consumers")
+    _check_protocols(group, request)
     now_ms = turn.moment.now_ms
     is_unknown = request.member_id == ""
     if is_unknown and request.instance_id is None and request.requires_known_member_id:
@@ -71,7 +71,6 @@ def decide_join(
         turn.respond(ticket, required)
         return
     member_id, former_id = _identify(group, request, settings)
-    _check_protocols(group, request, former_id or member_id)
     subscription = read_subscription(request.protocols[0][1])
     if subscription is None:
         raise ProtocolError(
@@ -109,7 +108,11 @@ def decide_join(
 def _identify(
     group: ConsumerGroup, request: JoinRequest, settings: GroupSettings
 ) -> tuple[str, str | None]:
-    """Return the member id, and the id of the static member that it replaces, if any."""
+    """Return the member id, and the id of the static member that it replaces, if any.
+
+    The latest client with an instance id wins, even over a member of the consumer protocol that has
+    not left. A classic client would stop at UNRELEASED_INSTANCE_ID.
+    """
     if request.member_id:
         if request.member_id in group.pending and request.instance_id is None:
             check_capacity(group, request.member_id, settings)
@@ -121,16 +124,14 @@ def _identify(
         former_id = group.static_member(request.instance_id)
     if former_id is None:
         check_capacity(group, request.fresh_member_id, settings)
-    elif (
-        group.members[former_id].classic is None
-        and group.current(former_id).member_epoch != STATIC_LEAVE_EPOCH
-    ):
-        raise ProtocolError(ErrorCode.UNRELEASED_INSTANCE_ID, "the instance is in use")
     return request.fresh_member_id, former_id
 
 
-def _check_protocols(group: ConsumerGroup, request: JoinRequest, known_id: str) -> None:
+def _check_protocols(group: ConsumerGroup, request: JoinRequest) -> None:
     """Check that all classic members share a protocol, in case the group becomes a classic one."""
+    known_id = request.member_id or (
+        request.instance_id and group.static_member(request.instance_id)
+    )
     common = {name for name, _ in request.protocols}
     for other_id, member in group.members.items():
         if member.classic is not None and other_id != known_id:

@@ -34,6 +34,7 @@ from broker.coordinators.groups.modern.records import NOTHING
 from broker.coordinators.groups.requests import (
     HeartbeatRequest,
     JoinRequest,
+    JoinResult,
     LeaveRequest,
     SyncRequest,
 )
@@ -119,7 +120,13 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
             replace_by_classic(group, request, ticket, turn, self._surroundings)
             return
         view = self._surroundings.topics()
-        classic_members.decide_join(group, request, view, ticket, turn, self._settings)
+        try:
+            classic_members.decide_join(group, request, view, ticket, turn, self._settings)
+        except ProtocolError as error:
+            if error.code is not ErrorCode.INCONSISTENT_GROUP_PROTOCOL:
+                raise
+            turn.respond(ticket, JoinResult("", error=error.code))  # no member id, as in Kafka
+            return
         # A static member may have replaced the last member of the consumer protocol.
         group.may_be_classic = request.instance_id is not None
 

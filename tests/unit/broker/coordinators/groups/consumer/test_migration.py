@@ -162,7 +162,7 @@ def test_the_policy_says_who_may_change(policy: str, upgrades: bool, downgrades:
     group.beat("n", 0)
     joining = group.join(fresh_member_id="c", protocols=PROTOCOLS)
     if policy == "disabled":
-        assert group.error(joining) is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
+        assert group.response(joining).error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
         return
     assert group.response(joining).generation == 3
     group.beat("n", -1)
@@ -187,7 +187,7 @@ def test_a_group_of_another_protocol_type_stays_classic() -> None:
     consumers = Mixed()
     consumers.beat("n", 0)
     refused = consumers.join(protocol_type="connect", protocols=(("x", b""),))
-    assert consumers.error(refused) is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
+    assert consumers.response(refused).error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
 
 
 def group_with_user_data(assignor, *, is_synced):
@@ -249,6 +249,24 @@ def test_a_static_member_changes_its_protocol_and_keeps_its_partitions() -> None
     assert len(group.given(group.sync("c", back.generation, instance_id="i"))) == 6
     group.advance(0)
     assert set(group.group.members) == {"c"}
+
+
+def test_a_static_classic_member_replaces_a_consumer_that_crashed_and_fences_it() -> None:
+    group = Mixed()
+    member_epoch = group.beat("n", 0, instance_id="i").member_epoch
+    group.beat("other", 0, topics=())
+    back = group.response(group.join(fresh_member_id="c", instance_id="i", protocols=PROTOCOLS))
+    assert len(group.given(group.sync("c", back.generation, instance_id="i"))) == 6
+    late = group.consumer_beat("n", member_epoch, instance_id="i")
+    assert group.error(late) is ErrorCode.FENCED_INSTANCE_ID
+
+
+def test_a_wrong_protocol_is_refused_before_the_member_id_is_checked() -> None:
+    group = Mixed()
+    group.classic_group("a")
+    group.beat("n", 0)
+    refused = group.response(group.join("unknown", protocols=(("other", subscription()),)))
+    assert (refused.error, refused.member_id) == (ErrorCode.INCONSISTENT_GROUP_PROTOCOL, "")
 
 
 def test_a_classic_member_that_does_not_come_back_is_removed() -> None:
