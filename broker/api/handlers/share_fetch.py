@@ -2,9 +2,8 @@
 
     2   the acquire mode record_limit (KIP-1206); renewal of locks (KIP-1222)
 
-`batch_size` has no effect, since the broker tracks ranges of any size. A client above its fetch
-quota receives its records together with the pause. Withheld records would stay locked, and lose
-one of their delivery attempts.
+A client above its fetch quota receives its records together with the pause. Withheld records would
+stay locked, and lose one of their delivery attempts.
 """
 
 from __future__ import annotations
@@ -95,7 +94,12 @@ def _budget(
         burst = services.quotas.burst(QuotaKind.FETCH, context.quota_client())
         if burst is not None:
             bytes_max = min(bytes_max, max(int(burst), 1))
-    return Budget(request.max_records, bytes_max, is_strict=mode == _RECORD_LIMIT)
+    return Budget(
+        request.max_records,
+        bytes_max,
+        is_strict=mode == _RECORD_LIMIT,
+        range_records=request.batch_size,
+    )
 
 
 def _failure(code: ErrorCode, message: str | None) -> ShareFetchResponse:

@@ -53,8 +53,10 @@ class Offer(NamedTuple):
     """Where the next delivery begins, and how many records it needs from the log."""
 
     offset: int
+    counted_offset: int
+    """`records_max` counts from here on. The available records below it are already deducted."""
     records_max: int
-    is_suspect: bool
+    is_suspect: bool = False
 
 
 class Acquired(NamedTuple):
@@ -116,18 +118,35 @@ class ShareMachine:
     def offer(self, records_max: int, rules: Rules) -> Offer | None:
         """What to read for `acquire`. None if the limit of records in flight allows nothing."""
         if self._may_redeliver:
-            for run in self.runs:
-                if _is_available(run):
-                    is_suspect = rules.is_suspect(run.delivery_count)
-                    if is_suspect:
-                        suspects = min(records_max, run.size)
-                        records_max = rules.suspects_max(run.delivery_count, suspects)
-                    return Offer(run.first_offset, records_max, is_suspect)
-            self._may_redeliver = False
-        capacity = self._capacity(rules)
-        return (
-            Offer(self.runs.end_offset, min(records_max, capacity), False) if capacity > 0 else None
-        )
+            following = iter(self.runs)
+            if (first := next(filter(_is_available, following), None)) is None:
+                self._may_redeliver = False
+            elif rules.is_suspect(first.delivery_count):
+                suspects = min(records_max, first.suspects or first.size)
+                records_max = rules.suspects_max(first.delivery_count, suspects)
+                return Offer(first.first_offset, first.first_offset, records_max, is_suspect=True)
+            else:
+                return self._redelivery(first, following, records_max)
+        offset, capacity = self.runs.end_offset, self._capacity(rules)
+        return Offer(offset, offset, min(records_max, capacity)) if capacity > 0 else None
+
+    def _redelivery(self, first: Run, following: Iterable[Run], records_max: int) -> Offer:
+        """Fill a delivery that begins with `first` from later available runs, and new records.
+
+        The response also carries the locked and finished records in between, which the member
+        discards. The offer therefore passes at most `records_max` of them.
+        """
+        last, left, passed = first, records_max, 0
+        for run in following:
+            if last.size >= left or passed > records_max:
+                break
+            if _is_available(run):
+                last, left = run, left - last.size
+            else:
+                passed += run.size
+        if last.size < left and passed <= records_max:
+            return Offer(first.first_offset, self.runs.end_offset, left - last.size)
+        return Offer(first.first_offset, last.first_offset, left)
 
     def acquire(
         self,
@@ -145,11 +164,15 @@ class ShareMachine:
         offer's offset. `is_strict` is the acquire mode record_limit (KIP-1206).
         """
         runs = self.runs
+        if offer.is_suspect:
+            (run,) = runs.overlapping(offer.offset, offer.offset)
+            run.suspects = run.suspects or run.size
         acquired: list[Acquired] = []
         for first_offset, last_offset, is_deliverable in choose_spans(
             batches,
             offer.offset,
             records_max=offer.records_max,
+            counted_offset=offer.counted_offset,
             new_offset=runs.end_offset,
             new_records_max=self._capacity(rules),
             is_strict=is_strict or offer.is_suspect,

@@ -168,7 +168,7 @@ class SharePartition:
         budget.is_untouched = False
         self.replica.traffic.bytes_out += records.size
         self.replica.traffic.records_out += count
-        return Delivery(records, acquired)
+        return Delivery(records, [*batches.split(acquired, budget.range_records)])
 
     def available_bytes(self, bytes_max: int) -> int:
         """The size of the log from the next delivery on, or `bytes_max` if it is larger."""

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
+from broker.shares.delivery.machine import Acquired, Offer
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.group_configs import reset_duration_ms
 from ottla.record.batch import CONTROL_BIT, TRANSACTIONAL_BIT
@@ -20,7 +22,6 @@ from storage.scan import NEAR_WINDOW
 
 if TYPE_CHECKING:
     from broker.replication.partition import Partition
-    from broker.shares.delivery.machine import Offer
     from broker.shares.delivery.rules import Rules
     from broker.shares.delivery.runs import Span
     from storage.slices import LogSlice
@@ -41,6 +42,8 @@ class Budget:
     size: int
     is_strict: bool = False
     """Whether `records` also applies in the middle of a batch (KIP-1206)."""
+    range_records: int = 0
+    """`batch_size` of ShareFetch: a range of this size ends with its batch. 0: no limit."""
     batches: int = BATCHES_MAX
     checked_bytes: int = CHECKED_BYTES_MAX
     is_untouched: bool = True
@@ -67,6 +70,18 @@ class Batches:
         start, end = self.positions[first], self.positions[last + 1]
         part = self.source.part(start, end - start, self.spans[first][0], self.spans[last][1] + 1)
         return part if self.check is None else CheckedSlice(part, self.check.began_ms)
+
+    def split(self, acquired: Iterable[Acquired], range_records: int) -> Iterator[Acquired]:
+        """End each range with the batch in which it reaches `range_records` offsets."""
+        for first_offset, last_offset, delivery_count in acquired:
+            begin = first_offset
+            while 0 < range_records <= last_offset - begin:
+                end = self.spans[bisect_left(self.spans, begin + range_records - 1, key=_LAST)][1]
+                if end >= last_offset:
+                    break
+                yield Acquired(begin, end, delivery_count)
+                begin = end + 1
+            yield Acquired(begin, last_offset, delivery_count)
 
 
 def readable_end(replica: Partition, rules: Rules) -> int:
@@ -107,7 +122,7 @@ def read_batches(replica: Partition, offer: Offer, budget: Budget, rules: Rules)
             # Compaction leaves empty batches, which keep the state of their producers.
             has_records = header.record_count > 0 and not header.attributes & CONTROL_BIT
             if has_records:
-                records += last_offset + 1 - max(header.base_offset, offer.offset)
+                records += max(0, last_offset + 1 - max(header.base_offset, offer.counted_offset))
                 if header.attributes & TRANSACTIONAL_BIT:
                     in_transactions.append((len(spans), header.producer_id))
             spans.append((header.base_offset, last_offset, has_records))

@@ -27,7 +27,7 @@ class Rules:
         return delivery_count >= self._suspect_count
 
     def suspects_max(self, delivery_count: int, records: int) -> int:
-        """How many of `records` suspects one delivery may contain.
+        """How many suspects one delivery may contain, if `records` became suspect together.
 
         The number halves with each failure, and the last attempt has a single record. A record
         that crashes its consumer thus reaches the limit without its neighbours.

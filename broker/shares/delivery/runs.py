@@ -23,7 +23,7 @@ Span: TypeAlias = tuple[int, int, bool]
 
 @dataclass(slots=True)
 class Run:
-    """Consecutive offsets that are equal in all other fields. Both offsets are inclusive."""
+    """Consecutive offsets that are in the same state. Both offsets are inclusive."""
 
     first_offset: int
     last_offset: int
@@ -36,6 +36,8 @@ class Run:
     """The number of the first write that contains this state. None once the state is stored."""
     cause: DeadLetterCause | None = None
     """None unless the state is ARCHIVING."""
+    suspects: int = 0
+    """The size of the run when its first part was delivered as suspect; 0 before. Not stored."""
 
     @property
     def size(self) -> int:
@@ -115,6 +117,7 @@ class Runs:
             run.expires_ms,
             run.awaited_write,
             run.cause,
+            run.suspects,
         )
         run.last_offset = offset - 1
         runs.insert(position + 1, upper)
@@ -126,14 +129,16 @@ def choose_spans(
     offset: int,
     *,
     records_max: int,
+    counted_offset: int,
     new_offset: int,
     new_records_max: int,
     is_strict: bool,
 ) -> list[Span]:
     """Return spans without holes from `offset` on. Offsets between batches are not for consumers.
 
-    The spans end after `records_max` offsets for consumers, or after `new_records_max` of them at
-    or above `new_offset`. Unless `is_strict`, they continue to the end of that batch.
+    The spans end after `records_max` offsets for consumers at or above `counted_offset`, or after
+    `new_records_max` of them at or above `new_offset`. Unless `is_strict`, they continue to the end
+    of that batch.
     """
     spans: list[Span] = []
     overshoot = 0 if is_strict else OVERSHOOT_RECORDS_MAX
@@ -145,10 +150,10 @@ def choose_spans(
             offset = base_offset
         end_offset = last_offset + 1
         if is_deliverable:
-            first_new = max(offset, new_offset)
+            first_counted, first_new = max(offset, counted_offset), max(offset, new_offset)
             new_end = first_new + (new_records_max + overshoot if new_records_max > 0 else 0)
-            end_offset = min(end_offset, offset + records_max + overshoot, new_end)
-            records_max -= end_offset - offset
+            end_offset = min(end_offset, first_counted + records_max + overshoot, new_end)
+            records_max -= max(0, end_offset - first_counted)
             new_records_max -= max(0, end_offset - first_new)
         if end_offset > offset:
             _append(spans, offset, end_offset - 1, is_deliverable)

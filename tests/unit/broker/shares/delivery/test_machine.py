@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import Any
 
 import pytest
@@ -38,8 +39,34 @@ def test_a_record_that_fails_its_whole_delivery_reaches_the_limit_alone(poison: 
         if fails:
             sizes.append(sum(last - first + 1 for first, last, _ in ranges))
         settle(machine, ranges, RELEASE if fails else ACCEPT)
-    assert sizes == [80, 80, 80, 40 if poison < 40 else 1, 1]
+    assert sizes == [80, 80, 80, 40, 1]
     assert (machine.counts.accepted, machine.counts.past_limit) == (79, 1)
+
+
+def test_the_portions_of_failing_records_halve_once_for_each_failure() -> None:
+    rules = Rules(delivery_count_limit=10)
+    machine = ShareMachine(0, (), rules, Counts())
+    sizes: defaultdict[int, set[int]] = defaultdict(set)
+    while offer := machine.offer(512, rules):
+        if not (ranges := machine.acquire("a", offer, [(0, 511, True)], rules, 0, is_strict=False)):
+            break
+        ((first, last, delivery_count),) = ranges
+        sizes[delivery_count].add(last - first + 1)
+        machine.acknowledge("a", [Acknowledgement(first, last, RELEASE)], rules, 0)
+        machine.on_written(machine.begin_write())
+    assert [*sizes.values()] == [*[{512}] * 5, {256}, {128}, {64}, {32}, {1}]
+    assert machine.counts.past_limit == 512
+
+
+@pytest.mark.parametrize(("accepted", "new"), [(10, [(11, 19, 1)]), (11, [])])
+def test_a_redelivery_passes_a_bounded_number_of_finished_records(
+    accepted: int, new: list[tuple[int, int, int]]
+) -> None:
+    machine = ShareMachine(0, (), RULES, Counts())
+    take(machine, 1 + accepted)
+    settle(machine, [(1, accepted)], ACCEPT)
+    settle(machine, [(0, 0)], RELEASE)
+    assert take(machine, 10) == [(0, 0, 2), *new]
 
 
 def test_a_slow_record_neither_stalls_the_partition_nor_makes_it_grow() -> None:

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import errno
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -19,6 +20,17 @@ from tests.support.shares.share_broker import ShareBroker, Worker, acquired, err
 from tests.support.storage.page_cache import cold_at_first
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
+
+
+def send_in_transaction(broker: ShareBroker, producer_id: int, sequence: int) -> None:
+    batch = build_batch(
+        [(None, b"v", (), broker.host.clock.timestamp_ms())],
+        producer_id=producer_id,
+        producer_epoch=0,
+        base_sequence=sequence,
+        transactional=True,
+    )
+    broker.replicas[0].append(memoryview(batch), acks=1)
 
 
 @pytest.mark.parametrize(
@@ -41,6 +53,38 @@ async def test_a_response_has_only_the_batches_of_its_records(
     assert [header.base_offset for _, header in iter_headers(data)] == base_offsets
 
 
+@pytest.mark.parametrize(
+    ("batch_size", "ranges"),
+    [
+        (1, [(1, 1), (2, 2), (3, 5), (6, 6), (7, 8)]),
+        (2, [(1, 2), (3, 5), (6, 8)]),
+        (3, [(1, 5), (6, 8)]),
+        (8, [(1, 8)]),
+        (0, [(1, 8)]),
+        (-1, [(1, 8)]),
+    ],
+)
+@in_loop
+async def test_a_range_ends_with_the_batch_that_reaches_batch_size(
+    batch_size: int, ranges: list[tuple[int, int]]
+):
+    broker = ShareBroker(start_offset=1)
+    broker.produce(2, 1, 3, 1, 2)
+    assert await Worker(broker).take(batch_size=batch_size) == [(*one, 1) for one in ranges]
+
+
+@pytest.mark.parametrize("mode", [0, 1])
+@in_loop
+async def test_accepted_records_between_released_ones_do_not_count_for_max_records(mode: int):
+    broker = ShareBroker()
+    broker.produce(*[1] * 20)
+    worker = Worker(broker)
+    await worker.take(max_records=10)
+    await worker.acknowledge(*[(n, n, RELEASE if n % 2 else ACCEPT) for n in range(10)])
+    ranges = await worker.take(max_records=10, share_acquire_mode=mode)
+    assert ranges == [*[(n, n, 2) for n in (1, 3, 5, 7, 9)], (10, 14, 1)]
+
+
 @in_loop
 async def test_a_response_reads_a_bounded_number_of_headers():
     broker = ShareBroker()
@@ -58,17 +102,7 @@ async def test_markers_are_skipped_and_aborted_records_by_isolation_level(
     broker = ShareBroker()
     broker.configure("share.isolation.level", level)
     (replica,) = broker.replicas
-
-    def send(producer_id: int, sequence: int) -> None:
-        batch = build_batch(
-            [(None, b"v", (), broker.host.clock.timestamp_ms())],
-            producer_id=producer_id,
-            producer_epoch=0,
-            base_sequence=sequence,
-            transactional=True,
-        )
-        replica.append(memoryview(batch), acks=1)
-
+    send = partial(send_in_transaction, broker)
     send(7, 0)
     send(8, 0)
     replica.append_marker(TransactionMarker(7, 0, 0, is_commit=False))
@@ -81,6 +115,35 @@ async def test_markers_are_skipped_and_aborted_records_by_isolation_level(
     worker = Worker(broker)
     ranges = await worker.take(max_records=1) + await worker.take()
     assert ranges == [(offset, offset, 1) for offset in offsets]
+
+
+@pytest.mark.parametrize(
+    ("before", "outcome", "after", "ranges"),
+    [
+        ("read_committed", RELEASE, "read_uncommitted", [(2, 2, 2), (4, 4, 1), (6, 6, 1)]),
+        ("read_committed", REJECT, "read_uncommitted", [(4, 4, 1), (6, 6, 1)]),
+        ("read_uncommitted", RELEASE, "read_committed", [(2, 2, 2), (6, 6, 1)]),
+    ],
+)
+@in_loop
+async def test_a_new_isolation_level_applies_to_all_unfinished_records(
+    before: str, outcome: AcknowledgeType, after: str, ranges: list[tuple[int, int, int]]
+):
+    broker = ShareBroker()
+    broker.configure("share.isolation.level", before)
+
+    def abort_one_and_commit_one(sequence: int) -> None:
+        for is_commit in (False, True):
+            send_in_transaction(broker, 7, sequence + is_commit)
+            broker.replicas[0].append_marker(TransactionMarker(7, 0, 0, is_commit=is_commit))
+
+    abort_one_and_commit_one(0)
+    worker = Worker(broker)
+    locked = await worker.take()
+    broker.configure("share.isolation.level", after)
+    abort_one_and_commit_one(2)
+    await worker.acknowledge(*[(first, last, outcome) for first, last, _ in locked])
+    assert await worker.take() == ranges
 
 
 @pytest.mark.parametrize(
