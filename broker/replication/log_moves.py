@@ -29,6 +29,7 @@ SWAP_BYTES: Final = 1024 * 1024
 """The most bytes that a move's last step may copy, since that step blocks the event loop."""
 SWAP_STALLED_MS_MAX: Final = 50
 SWAP_RETRY_MS: Final = 200
+THROTTLE_CHECK_MS: Final = 200
 RETRY_MS: Final = 5_000
 LOOK_MS: Final = 1_000
 WANTED_MAX: Final = 100_000
@@ -233,10 +234,11 @@ class LogMoves:
             if unsynced >= SYNC_BYTES:
                 unsynced = 0
                 await asyncio.to_thread(copy.flush)
-            wait_ms = self._throttle.wait_ms(self._clock.now_ms())
-            if wait_ms:
-                await asyncio.sleep(wait_ms / 1_000)
             check()
+            # In short steps, so that a new rate or a cancellation ends a long wait.
+            while wait_ms := self._throttle.wait_ms(self._clock.now_ms()):
+                await asyncio.sleep(min(wait_ms, THROTTLE_CHECK_MS) / 1_000)
+                check()
 
     def _maybe_swap(self, partition: Replica, log: Log, copy: Log) -> str | None:
         """Replace the log with its copy, and rename the old log's folder for deletion. Return the

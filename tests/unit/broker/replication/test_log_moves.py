@@ -494,3 +494,31 @@ def test_a_move_that_waits_for_a_disk_pauses_between_attempts(fault, monkeypatch
     assert began[3] - began[0] > 0.5
     assert broker.where() == TWO
     broker.check_content()
+
+
+def move_at_one_byte_per_second(change):
+    """Call `change` with the broker once, while its move waits for the throttle."""
+    broker, changes = Broker(), [change]
+    broker.open()
+    broker.fill(20)
+    broker.moves._throttle.set_rate(1)
+    broker.request(TWO)
+
+    def maybe_change():
+        if changes and broker.moves._throttle.wait_ms(broker.clock.now_ms()):
+            changes.pop()(broker)
+
+    broker.move(maybe_change)
+    return broker.log.directory.path
+
+
+def test_a_higher_rate_ends_the_wait_of_a_move():
+    assert move_at_one_byte_per_second(lambda it: it.moves._throttle.set_rate(UNLIMITED)) == TWO
+
+
+def test_a_cancelled_move_that_waited_does_not_delay_the_next_one():
+    def cancel(broker):
+        broker.request(ONE)
+        broker.moves._wanted[b"the next", 0] = broker.log.directory
+
+    assert move_at_one_byte_per_second(cancel) == ONE
