@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 from broker.replication.leader.subscription import Subscription
 from broker.replication.stream.frames import Buffer
-from broker.replication.throttle import Throttle
+from broker.replication.throttle import UNLIMITED, Throttle
 from ottla.core.clock import Clock
 
 GATHER_BYTES: Final = 128 * 1024
@@ -47,6 +47,9 @@ THROTTLED_SHARE_MS = 200
 """Unacknowledged data for throttled replicas is limited to the leader's throttle rate times this
 duration. The duration is short because each leader can send that much before the follower's own
 throttle takes effect."""
+THROTTLED_BYTES_WITHOUT_RATE = 1024 * 1024
+"""The limit if only the follower has a rate, which the leader does not know. Kafka's followers
+receive as much before their throttle takes effect."""
 
 Send: TypeAlias = Callable[[list[Buffer], Subscription, int], int]
 """Adds a subscription's batches to a message, given a byte limit. Returns the bytes added."""
@@ -335,8 +338,8 @@ class SendQueue:
     @property
     def _throttled_credit_bytes(self) -> int:
         most = self._credit_bytes // 2
-        if self._throttle is None:
-            return most
+        if self._throttle is None or self._throttle.bytes_per_second == UNLIMITED:
+            return min(most, THROTTLED_BYTES_WITHOUT_RATE)
         share = self._throttle.bytes_per_second * THROTTLED_SHARE_MS // 1_000
         return min(most, max(share, THROTTLED_BYTES_MIN))
 

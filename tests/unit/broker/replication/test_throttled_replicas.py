@@ -231,3 +231,13 @@ def test_what_is_under_way_is_a_fifth_of_a_second_at_the_leaders_rate(
     pair.pass_time(3_000)
     under_way = pair.links[True].leader._queue.throttled_in_flight_bytes
     assert 10_000 <= under_way <= 10_000 + 1_000 + BATCH
+
+
+def test_a_followers_rate_applies_after_a_bounded_start_if_the_leader_has_none(monkeypatch):
+    monkeypatch.setattr(send_queue, "THROTTLED_BYTES_WITHOUT_RATE", 2_000)
+    pair = Pair(partitions=40, rate_in=1, message_bytes=1_000)
+    for index in range(40):
+        throttle(pair, follower_list="*", only=index)
+    pair.follow()
+    pair.pass_time(3_000)
+    assert 2_000 <= pair.throttle_in.bytes_taken <= 2_000 + 1_000 + BATCH
