@@ -1,6 +1,7 @@
 """Metadata (key 3), versions 0–13.
 
-    0   an empty list of topics means all; from version 1 on, null means all, an empty list none
+    0   an empty list of topics means all; from version 1 on, null means all, an empty list none.
+        Replicas on brokers that are not alive are left out, with REPLICA_NOT_AVAILABLE
     1   controller id, racks, internal topics
     2   cluster id
     4   whether unknown topics may be created (older versions always allow it)
@@ -373,13 +374,17 @@ def partition_entry(
         # The leader has no such listener (KIP-302), or is fenced and about to be replaced.
         leader_id = -1
         code = ErrorCode.LISTENER_NOT_FOUND if version >= 6 else ErrorCode.LEADER_NOT_AVAILABLE
+    replicas, isr = list(partition.replicas), list(partition.isr)
+    if version == 0 and not live >= set(replicas):  # such clients look up each replica's address
+        replicas, isr = [r for r in replicas if r in live], [r for r in isr if r in live]
+        code = code or ErrorCode.REPLICA_NOT_AVAILABLE
     return MetadataResponsePartition(
         int(code),
         partition.index,
         leader_id,
         partition.leader_epoch,
-        list(partition.replicas),
-        list(partition.isr),
+        replicas,
+        isr,
         [r for r in partition.replicas if r not in live or r in partition.offline_replicas],
     )
 

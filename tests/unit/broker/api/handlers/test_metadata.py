@@ -113,6 +113,14 @@ def test_a_partition_without_a_leader_for_this_listener(
     assert (partition.error_code, partition.leader_id) == (code, -1)
 
 
+@pytest.mark.parametrize(("version", "code", "replicas"), [(0, 9, [1, 3]), (1, 0, [1, 2, 3])])
+def test_only_version_0_omits_the_replicas_of_a_fenced_broker(fake_broker, version, code, replicas):
+    fake_broker.add_topic("t")
+    fake_broker.state.brokers[2].fenced = True
+    (partition,) = call(fake_broker, request("t"), version).topics[0].partitions
+    assert (partition.error_code, partition.replica_nodes) == (code, replicas)
+
+
 def test_topics_by_id(fake_broker: FakeBroker) -> None:
     (partition,) = fake_broker.add_topic("t")
     found, missing = call(fake_broker, request(partition.topic_id, b"?" * 16)).topics
