@@ -128,8 +128,7 @@ def _check_factor(partition: PartitionMetadata, target: tuple[int, ...]) -> None
     if len(target) != factor:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
-            f"{shown_ids(target)} has {len(target)} replicas, the partition has {factor}, and the "
-            "request does not allow the replication factor to change",
+            f"The replication factor is changed from {factor} to {len(target)}",
         )
 
 

@@ -366,6 +366,7 @@ def _grown(
     if len(wanted.assignments) != wanted.count - before:
         raise ProtocolError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            f"{wanted.count - before} partitions are new, {len(wanted.assignments)} are assigned",
+            f"Attempted to add {wanted.count - before} additional partition(s), but only "
+            f"{len(wanted.assignments)} assignment(s) were specified.",
         )
     return _assigned(state, wanted.assignments, factor)

@@ -238,8 +238,8 @@ def _new_topic_message(topic: NewTopic, topic_id: Uuid) -> pb.NewTopic:
     if sorted(assignments) != list(range(len(assignments))):
         raise ProtocolError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            f"the assignment has the partitions {shown(str(sorted(assignments)))}: number them "
-            "from 0 without gaps",
+            "partitions should be a consecutive 0-based integer sequence, but the assignment has "
+            + shown(str(sorted(assignments))),
         )
     message = pb.NewTopic(
         name=topic.name,

@@ -69,7 +69,7 @@ def test_internal_topics_are_known_by_name() -> None:
         (new("n", -2), ErrorCode.INVALID_PARTITIONS, "at least 1"),
         (new("n", PARTITIONS_MAX + 1), ErrorCode.POLICY_VIOLATION, str(PARTITIONS_MAX)),
         (new("n", 1, 0), ErrorCode.INVALID_REPLICATION_FACTOR, "must be larger than 0"),
-        (new("n", 1, 3), ErrorCode.INVALID_REPLICATION_FACTOR, "number of brokers, 2"),
+        (new("n", 1, 3), ErrorCode.INVALID_REPLICATION_FACTOR, "only 2 broker"),
         (new("n", 1, -1, [[1]]), ErrorCode.INVALID_REQUEST, "either"),
         (new("n", -1, -1, [[]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT, "no replicas"),
         (new("n", -1, -1, [[1, 1]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT, "twice"),
@@ -210,7 +210,7 @@ def test_partitions_are_added_with_the_same_number_of_replicas() -> None:
         (
             pb.NewPartitions(name="t", count=3, assigned=True),
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            "2 partitions are new, 0 are assigned",
+            "Attempted to add 2 additional partition",
         ),
         (
             pb.NewPartitions(name="__consumer_offsets", count=51),
