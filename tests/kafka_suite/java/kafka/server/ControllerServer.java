@@ -72,9 +72,16 @@ public class ControllerServer {
     public SocketServer socketServer() {
         return View.of(SocketServer.class, new Object() {
             int boundPort(ListenerName listener) {
+                if (isCalledFrom("bootstrapControllers")) {
+                    throw View.needsInternals("--bootstrap-controller");
+                }
                 return cluster.liveBroker().firstPort();
             }
         });
+    }
+
+    private static boolean isCalledFrom(String method) {
+        return StackWalker.getInstance().walk(frames -> frames.anyMatch(frame -> frame.getMethodName().equals(method)));
     }
 
     public Controller controller() {

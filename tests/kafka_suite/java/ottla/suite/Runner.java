@@ -32,6 +32,7 @@ public final class Runner {
             List.of(classes).forEach(Runner::printMethods);
         } else {
             Wording.install();
+            EligibleLeaders.install();
             ReusedKeys.install();
             Principals.serve();
             runMethods();

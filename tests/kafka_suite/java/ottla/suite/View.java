@@ -42,7 +42,7 @@ public final class View {
     }
 
     /** An error, and no exception: the tests' helpers would retry after an exception. */
-    static NoSuchMethodError needsInternals(String what) {
+    public static NoSuchMethodError needsInternals(String what) {
         return new NoSuchMethodError("the test needs Kafka's internals: " + what);
     }
 }
