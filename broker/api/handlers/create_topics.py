@@ -12,8 +12,10 @@ the change, or when the client's time-out expires. The request also undeletes to
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
+from broker.api.configs.entries import FROM_TOPIC, ConfigView
 from broker.api.configs.tiering import check_tiering
 from broker.api.handlers.deleted_topics import undeletion_of
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -26,6 +28,7 @@ from controller.bounds import check_count
 from ottla.core.deleted_topics import UNDELETE
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
+from ottla.core.topic_configs import TOPIC_CONFIGS
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_request import CreatableTopic, CreateTopicsRequest
 from ottla.protocol.messages.create_topics_response import (
@@ -40,8 +43,6 @@ if TYPE_CHECKING:
 
 _STRICT_SINCE: Final = 6
 _RESERVED: Final = "__cluster_metadata"
-_SOURCE_TOPIC: Final = 1
-_SOURCE_DEFAULT: Final = 5
 _DESCRIBE_CONFIGS: Final = Access(
     Operation.DESCRIBE_CONFIGS,
     ResourceType.TOPIC,
@@ -92,8 +93,9 @@ async def handle(
             results |= {name: _error(name, error.code, error.message) for name in requested}
         else:
             may_describe = Permission(services.authorizer, context.session, _DESCRIBE_CONFIGS)
+            sources = _sources_of_defaults(services)
             results |= {
-                result.name: _result(result, requested.get(result.name), may_describe)
+                result.name: _result(result, requested.get(result.name), may_describe, sources)
                 for result in paced(made)
             }
     for name, result in results.items():
@@ -144,8 +146,20 @@ def _partition_count(topic: NewTopic, settings: ControllerSettings) -> int:
     return settings.num_partitions if topic.partition_count == -1 else topic.partition_count
 
 
+def _sources_of_defaults(services: BrokerServices) -> dict[str, int]:
+    """Where each setting comes from if the topic does not set it, as DescribeConfigs reports."""
+    view = ConfigView(services.node_id, services.settings, services.metadata.state)
+    return {
+        name: view.own(config, {}, FROM_TOPIC).config_source
+        for name, config in TOPIC_CONFIGS.items()
+    }
+
+
 def _result(
-    result: TopicResult, requested: CreatableTopic | None, may_describe: Permission
+    result: TopicResult,
+    requested: CreatableTopic | None,
+    may_describe: Permission,
+    sources: Mapping[str, int],
 ) -> CreatableTopicResult:
     if result.code != ErrorCode.NONE:
         return _error(result.name, result.code, result.message)
@@ -169,7 +183,7 @@ def _result(
         replication_factor=result.replication_factor,
         configs=[
             CreatableTopicConfigs(
-                name, value, False, _SOURCE_TOPIC if name in given else _SOURCE_DEFAULT, False
+                name, value, False, FROM_TOPIC if name in given else sources[name], False
             )
             for name, value in sorted(result.configs.items())
         ],

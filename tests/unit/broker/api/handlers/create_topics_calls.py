@@ -12,6 +12,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_request import CreatableTopic, CreateTopicsRequest
 from ottla.protocol.messages.create_topics_response import CreateTopicsResponse
 from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.node_settings import node_settings
 
 
 def topic(name: str = "t", count: int = 3, factor: int = 2, **fields: Any) -> CreatableTopic:
@@ -21,6 +22,7 @@ def topic(name: str = "t", count: int = 3, factor: int = 2, **fields: Any) -> Cr
 def call(
     fake_broker: FakeBroker, *topics: CreatableTopic, version: int = 7, **fields: Any
 ) -> CreateTopicsResponse:
+    fake_broker.services.settings = node_settings()
     asked = CreateTopicsRequest(list(topics), **fields)
     reply = asyncio.run(
         create_topics.handle(
@@ -32,6 +34,8 @@ def call(
 
 def made(topics: list[NewTopic]) -> list[TopicResult]:
     return [
-        TopicResult(t.name, ErrorCode.NONE, None, b"i" * 16, 3, 2, {"a": "1", "retention.ms": "5"})
+        TopicResult(
+            t.name, ErrorCode.NONE, None, b"i" * 16, 3, 2, {"flush.ms": "1", "retention.ms": "5"}
+        )
         for t in topics
     ]

@@ -33,11 +33,18 @@ def test_a_topic_is_forwarded_and_reported_as_it_was_created(
     if version >= 5:
         assert (result.num_partitions, result.replication_factor) == (3, 2)
         assert [(c.name, c.value, c.config_source) for c in result.configs or ()] == [
-            ("a", "1", 5),
+            ("flush.ms", "1", 5),
             ("retention.ms", "5", 1),
         ]
     if version >= 7:
         assert result.topic_id == b"i" * 16
+
+
+def test_a_setting_from_the_brokers_has_their_source_and_not_that_of_a_default(fake_broker):
+    fake_broker.controller.respond = made
+    fake_broker.state.configs["broker", ""] = {"log.retention.ms": "5"}
+    (result,) = call(fake_broker, topic()).topics
+    assert {c.name: c.config_source for c in result.configs} == {"flush.ms": 5, "retention.ms": 3}
 
 
 def test_defaults_assignments_and_a_trial_are_passed_on(fake_broker: FakeBroker) -> None:

@@ -35,6 +35,7 @@ def quotas(fake_broker: FakeBroker) -> ClientQuotas:
     quotas = ClientQuotas(cache, fake_broker.clock, mutation_burst_seconds=BURST_SECONDS)
     values = {"controller_mutation_rate": RATE}
     cache.apply([QuotasChanged((("client-id", "client"),), values)], 1, 1)
+    fake_broker.services.settings = node_settings()
     fake_broker.services.quotas = quotas
     fake_broker.controller.respond = lambda asked: [
         TopicResult(getattr(one, "name", one), ErrorCode.NONE, None, b"i" * 16, 1, 1, {})
