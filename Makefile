@@ -322,6 +322,8 @@ conformance: $(GROUP)test $(KAFKA_JARS)/.ready $(SPRING)/target/classpath #c# Co
 	$(WITH_KAFKA) $(PYTEST) -o faulthandler_timeout=900 $(IN_GROUPS) tests/conformance --ignore=tests/conformance/under_load
 	$(WITH_KAFKA) $(PYTEST) tests/conformance/under_load
 
+# These tests mostly wait.
+kafka-suite kafka-suite-quick: WORKERS = 6
 kafka-suite: $(GROUP)test $(KAFKA_SUITE)/classes/.ready #c# Run Apache Kafka's own integration tests against Ottla; needs java and mvn; ONLY=classes WORKERS=n
 	@PYTHONPATH=. $(BIN)/python -m tests.kafka_suite --workers $(WORKERS) $(if $(ONLY),--only '$(ONLY)')
 

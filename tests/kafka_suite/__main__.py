@@ -26,6 +26,7 @@ from tests.kafka_suite.worker import Worker, methods_of
 from tests.support.paths import ROOT
 
 CLASSES_FILE = Path(__file__).with_name("classes.toml")
+README = ROOT / "README.md"
 MEMORY_FOLDER = "/dev/shm"
 
 
@@ -40,7 +41,11 @@ def main():
     options = parser.parse_args()
 
     excuses = read_left_out(LEFT_OUT_FILE.read_text())
-    methods = chosen_methods(options.only, is_quick=options.quick)
+    listed = tomllib.loads(CLASSES_FILE.read_text())
+    classes = (
+        listed["quick"] if options.quick else [one for part in listed.values() for one in part]
+    )
+    methods = chosen_methods(classes, options.only)
     shutil.rmtree(options.output, ignore_errors=True)
     options.output.mkdir(parents=True)
     runs, faults = [], []
@@ -56,18 +61,23 @@ def main():
         print(f"{verdict:8} {run.seconds:5.1f} s  {run.name}", flush=True)
 
     to_run = [method for method in methods if is_to_run(method.name, excuses)]
-    run_all(to_run, options.workers, report, options.output)
+    last = [method for method in to_run if method.class_name in listed["on_idle_machine"]]
+    first = [method for method in to_run if method not in last]
+    nodes.use_server_with_commands()
+    run_all(first, options.workers, report, options.output)
+    run_all(last, min(options.workers, 2), report, options.output)
+    counts = Counts.of(runs, excuses)
     if not (options.only or options.quick):
         for name in unmatched(excuses, [method.name for method in methods], runs):
             faults.append(f"{name}: is in left_out.toml, but there is no such test")
-    print("", *faults, Counts.of(runs, excuses), sep="\n")
+        if (figure := f"{counts.passed:,} of {counts.applying:,}") not in README.read_text():
+            faults.append(f"README.md: does not state that {figure} runs pass")
+    print("", *faults, counts, sep="\n")
     if faults:
         sys.exit(f"error: {len(faults)} results are wrong; the logs are in {options.output}")
 
 
-def chosen_methods(only, *, is_quick):
-    listed = tomllib.loads(CLASSES_FILE.read_text())
-    classes = listed["quick"] if is_quick else listed["others"] + listed["quick"]
+def chosen_methods(classes, only):
     if only is None:
         return methods_of(classes)
     patterns = [one if "#" in one else f"{one}#*" for one in only.split(",")]
@@ -81,7 +91,6 @@ def chosen_methods(only, *, is_quick):
 
 
 def run_all(methods, worker_count, report, failures):
-    nodes.use_server_with_commands()
     waiting = deque(methods)
     parent = MEMORY_FOLDER if os.path.isdir(MEMORY_FOLDER) else "/tmp"  # short, for Unix sockets
     with (

@@ -28,10 +28,15 @@ RUN_SECONDS_MAX = 600
 
 @dataclass(frozen=True)
 class Method:
-    name: str
-    """`Class#method`, without the package."""
+    class_name: str
+    method_name: str
     unique_id: str
     """JUnit's."""
+
+    @property
+    def name(self):
+        """`Class#method`, without the package."""
+        return f"{self.class_name.rpartition('.')[2]}#{self.method_name}"
 
 
 def java_command(*options):
@@ -49,13 +54,10 @@ def java_command(*options):
 
 def methods_of(classes):
     listing = subprocess.check_output([*java_command(), *classes], text=True)
-    rows = [line.split(" ", 2) for line in listing.splitlines()]
-    if empty := set(classes) - {type_name for type_name, _, _ in rows}:
+    methods = [Method(*line.split(" ", 2)) for line in listing.splitlines()]
+    if empty := set(classes) - {method.class_name for method in methods}:
         raise ValueError(f"JUnit finds no test in {', '.join(sorted(empty))}")
-    return [
-        Method(f"{type_name.rpartition('.')[2]}#{name}", unique_id)
-        for type_name, name, unique_id in rows
-    ]
+    return methods
 
 
 class Worker:
