@@ -44,6 +44,7 @@ from ottla.record.build import build_batch
 from tests.support.broker.authorizer import Refusing
 from tests.support.broker.dispatched import ask
 from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.node_settings import node_settings
 from tests.support.broker.willing_broker import GROUP, MEMBER, TOKEN, TOPIC, make_willing
 from tests.support.security.required_rights import Case
 from tests.support.security.sasl import credentials
@@ -63,6 +64,11 @@ class Entries(list[Entry]):
 @pytest.fixture
 def entries() -> Entries:
     return Entries()
+
+
+@pytest.fixture(autouse=True)
+def _settings(fake_broker: FakeBroker) -> None:
+    fake_broker.services.settings = node_settings()
 
 
 def listen(
