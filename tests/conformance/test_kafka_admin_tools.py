@@ -111,6 +111,16 @@ def test_settings(cluster: Cluster) -> None:
     assert "DYNAMIC_GROUP_CONFIG:consumer.session.timeout.ms=50000" in configs("--describe", *group)
 
 
+def test_a_log_level_is_changed_and_listed(cluster: Cluster) -> None:
+    def loggers(*arguments: str) -> str:
+        return tool(cluster, CONFIGS, "--broker-logger", "1", *arguments)
+
+    loggers("--alter", "--add-config", "kafka.request.logger=DEBUG")
+    assert "kafka.request.logger=DEBUG" in loggers("--describe")
+    loggers("--alter", "--delete-config", "kafka.request.logger")
+    assert "kafka.request.logger=DEBUG" not in loggers("--describe")
+
+
 def test_quotas(cluster: Cluster) -> None:
     def configs(*arguments: str) -> str:
         return tool(cluster, CONFIGS, *arguments)
