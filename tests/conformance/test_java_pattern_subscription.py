@@ -5,6 +5,7 @@ from pathlib import Path
 
 import confluent_kafka
 
+from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from tests.support.kafka.apache_kafka import java
 from tests.support.waiting import wait_until
@@ -13,7 +14,7 @@ READER = Path(__file__).parent / "kafka" / "ReadByPattern.java"
 SECONDS_MAX = 120
 
 
-def test_a_consumer_by_pattern_reads_every_record_although_its_coordinator_is_killed(tmp_path):
+def test_a_consumer_by_pattern_reads_every_record_after_a_deletion_and_a_kill(tmp_path):
     output = tmp_path / "values.txt"
     acknowledged = set()
 
@@ -37,10 +38,13 @@ def test_a_consumer_by_pattern_reads_every_record_although_its_coordinator_is_ki
         command = java(str(READER), cluster.bootstrap, "orders-.*")
         with subprocess.Popen(command, stdout=values) as reader:
             try:
+                send_and_wait_until_read("orders-deleted")
+                with Admin(cluster.bootstrap) as admin:
+                    admin.delete_topics(["orders-deleted"])
                 send_and_wait_until_read("orders-before")
                 cluster.kill(cluster.leader("__consumer_offsets", 0))
                 send_and_wait_until_read("orders-after")
             finally:
                 reader.kill()
-    assert len(acknowledged) == 400
+    assert len(acknowledged) == 600
     assert values_read() == acknowledged

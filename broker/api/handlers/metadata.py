@@ -80,6 +80,10 @@ class _Requested:
     """Names and topic ids in the order of the request, each once; None for all topics."""
     topic_operations: bool
     cluster_operations: bool
+    needs_names: bool
+    """Whether the client is Java's, which cannot read a topic without a name. Its consumer throws
+    in the background, and never asks for metadata again. Its admin client reports a missing topic
+    id as unknown in any case."""
 
 
 def handle(
@@ -89,6 +93,7 @@ def handle(
         _topics_requested(request, context.api_version),
         request.include_topic_authorized_operations,
         request.include_cluster_authorized_operations,
+        needs_names=context.session.client_software.startswith("apache-kafka-java/"),
     )
     if requested.topics is not None:
         missing = _to_create(services, request, context.api_version, requested.topics)
@@ -267,6 +272,8 @@ def _response(
                 topics.append(_topic(found, live, dead, context.api_version))
             else:
                 topics.append(_unknown(wanted, codes))
+    if requested.needs_names:
+        topics = [topic for topic in paced(topics) if topic.name is not None]
     response = MetadataResponse(
         brokers=brokers,
         cluster_id=services.cluster_id,

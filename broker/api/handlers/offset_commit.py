@@ -48,8 +48,11 @@ def handle(
     codes: list[ErrorCode | None] = []  # of each requested partition; None: to be committed
     for requested in request.topics:
         topic = _topic(services, version, requested)
+        # Java's consumer retries UNKNOWN_TOPIC_ID for minutes before it gives up its partitions.
+        is_deleted = requested.topic_id in services.metadata.state.deleted_topics
+        may_be_new_id = version >= _BY_ID and not is_deleted
         for partition in paced(requested.partitions):
-            code = _fault(topic, partition.partition_index, version)
+            code = _fault(topic, partition.partition_index, may_be_new_id=may_be_new_id)
             codes.append(code)
             if topic is None or code is not None:
                 continue
@@ -88,8 +91,8 @@ def _topic(
     return state.topic_named(requested.name)
 
 
-def _fault(topic: TopicMetadata | None, index: int, version: int) -> ErrorCode | None:
-    if topic is None and version >= _BY_ID:
+def _fault(topic: TopicMetadata | None, index: int, *, may_be_new_id: bool) -> ErrorCode | None:
+    if topic is None and may_be_new_id:
         return ErrorCode.UNKNOWN_TOPIC_ID
     if topic is None or not 0 <= index < len(topic.partitions):
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

@@ -121,6 +121,15 @@ def test_only_version_0_omits_the_replicas_of_a_fenced_broker(fake_broker, versi
     assert (partition.error_code, partition.replica_nodes) == (code, replicas)
 
 
+def test_a_java_client_receives_no_topic_without_a_name(fake_broker):
+    (partition,) = fake_broker.add_topic("t")
+    context = fake_broker.context(ApiKey.METADATA, 12)
+    context.session.client_software = "apache-kafka-java/4.4.0"
+    fake_broker.context = lambda *_: context
+    response = call(fake_broker, request(b"?" * 16, partition.topic_id))
+    assert [topic.name for topic in response.topics] == ["t"]
+
+
 def test_topics_by_id(fake_broker: FakeBroker) -> None:
     (partition,) = fake_broker.add_topic("t")
     found, missing = call(fake_broker, request(partition.topic_id, b"?" * 16)).topics

@@ -6,6 +6,7 @@ import pytest
 
 from broker.api.handlers import offset_commit
 from broker.coordinators.groups.requests import FetchRequest
+from controller.state import DeletedTopic
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.offset_commit_request import (
     OffsetCommitRequest,
@@ -100,3 +101,14 @@ async def test_old_clients_name_a_retention_time() -> None:
         await call(cluster, offset_commit, 4, request(4, 0, retention_time_ms=1_000))
         found = await committed(cluster, 0)
         assert found.expire_timestamp_ms == cluster.clock.timestamp_ms() + 1_000
+
+
+@in_loop
+async def test_the_id_of_a_deleted_topic_gets_the_error_that_java_does_not_retry():
+    async with await ready_cluster() as cluster:
+        await cluster.lead()
+        asked = request(10, 0, topic="u")
+        topic_id = asked.topics[0].topic_id
+        cluster.metadata.state.deleted_topics[topic_id] = DeletedTopic(topic_id, "u", (1,))
+        reply = await call(cluster, offset_commit, 10, asked)
+        assert reply.topics[0].partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
