@@ -14,6 +14,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage import NotRepaired
 from storage.errors import DISK_FULL, DamagedBatch, is_shortage
 from storage.lookups import when_cached
+from storage.names import LOG_SUFFIX
 
 if TYPE_CHECKING:
     from broker.replication.replica import Replica
@@ -39,6 +40,12 @@ class _GivenUp(Exception):
     """The copy is abandoned: the source log was truncated or closed, or the move was cancelled."""
 
 
+def _has_all_files(copy: Log) -> bool:
+    """Whether every segment with records still has its file. Blocks."""
+    paths = (segment.file_path(LOG_SUFFIX) for segment in copy.segments if segment.size)
+    return all(map(copy.vfs.exists, paths))
+
+
 class LogMoves:
     """Moves replicas between this broker's log directories (AlterReplicaLogDirs, KIP-113).
 
@@ -49,7 +56,8 @@ class LogMoves:
     A move is restarted or delayed in these cases:
 
     - Copying starts over if the log is truncated, the disk fills up, compaction removes a tombstone
-      or transaction marker, or retention deletes records that are not copied yet.
+      or transaction marker, retention deletes records that are not copied yet, or a file of the
+      copy is removed.
     - After a broker restart, the move in progress starts over, and queued moves are forgotten.
       storage/moving.py lists the states that a crash can leave.
     - A damaged log moves only after it is repaired, or `ottla scrub give-up` accepts the loss.
@@ -184,7 +192,7 @@ class LogMoves:
             copy.reset_to(log.log_start_offset)
         copy.deletions.inherit(removed)
         check()
-        logger.info("%s-%d is moved to %s", partition.topic, partition.index, directory.path)
+        logger.info("%s-%d begins to move to %s", partition.topic, partition.index, directory.path)
         is_noted = False
         while True:
             await self._copy(log, copy, check)
@@ -194,7 +202,11 @@ class LogMoves:
             if saved and not is_noted:
                 await asyncio.to_thread(self._logs.moving.note_complete, copy)
                 is_noted = True
+            is_whole = await asyncio.to_thread(_has_all_files, copy)
             check()
+            if not is_whole:
+                logger.warning("somebody has removed a file of the copy in %s", copy.folder)
+                raise _GivenUp
             stalled_ms = max(one.directory.writer.stalled_ms for one in (log, copy))
             if not saved or stalled_ms > SWAP_STALLED_MS_MAX:
                 await asyncio.sleep(SWAP_RETRY_MS / 1_000)

@@ -522,3 +522,21 @@ def test_a_cancelled_move_that_waited_does_not_delay_the_next_one():
         broker.moves._wanted[b"the next", 0] = broker.log.directory
 
     assert move_at_one_byte_per_second(cancel) == ONE
+
+
+def test_a_copy_that_loses_a_file_does_not_replace_the_log():
+    broker, removed = Broker(), []
+    broker.open()
+    broker.fill(200)
+    broker.request(TWO)
+
+    def remove_the_first_segment_once():
+        path = f"{TWO}/t-0/{0:020}.log"
+        if not removed and broker.vfs.exists(path) and len(broker.vfs.listdir(f"{TWO}/t-0")) > 4:
+            broker.vfs.unlink(path)
+            removed.append(path)
+
+    broker.move(remove_the_first_segment_once)
+    assert removed
+    assert broker.log.directory.path == TWO
+    assert broker.vfs.exists(removed[0])
