@@ -39,16 +39,25 @@ def silence_entries(
         fetch_ms = sessions.silent_ms(
             fetcher, by_fetcher.get(fetcher, ()), keys, services.clock.now_ms()
         )
-        silence = Silence(fetch_ms, _commit_ms(services, group_id, reading))
-        yield of_report(name, silence.encode())
+        yield of_report(name, _silence(services, group_id, reading, fetch_ms).encode())
 
 
-def _commit_ms(services: BrokerServices, group_id: str, reading: Reading) -> int | None:
+def _silence(services: BrokerServices, group_id: str, reading: Reading, fetch_ms: int) -> Silence:
+    """Add what only the group's coordinator knows."""
     owner = services.groups.partition_of(group_id)
     machine = None if owner is None else services.groups.runtime.machine_at(owner.index)
     if machine is None:
-        return None
+        return Silence(fetch_ms, None)
+
+    def age_ms(timestamp_ms: int | None) -> int | None:
+        return (
+            None if timestamp_ms is None else max(services.clock.timestamp_ms() - timestamp_ms, 0)
+        )
+
     committed = machine.offsets.of_group(group_id).get(reading.topic, {}).get(reading.partition)
-    if committed is None:
-        return None
-    return max(services.clock.timestamp_ms() - committed.commit_timestamp_ms, 0)
+    group = machine.groups.get(group_id)
+    return Silence(
+        fetch_ms,
+        commit_ms=None if committed is None else age_ms(committed.commit_timestamp_ms),
+        assignment_ms=None if group is None else age_ms(group.assigned_timestamp_ms),
+    )

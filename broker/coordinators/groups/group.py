@@ -65,6 +65,11 @@ class Group(ABC):
     def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
         """Move the end of each session closer, except for the member ids in `spared`."""
 
+    @property
+    def assigned_timestamp_ms(self) -> int | None:
+        """When a member last received other partitions. None: unknown."""
+        return None
+
     def end_sessions(self) -> None:
         """Make all members due for removal."""
         self.shorten_sessions(2**62, ())

@@ -5,7 +5,7 @@ lag, and if within SILENT_MS no broker has served a fetch of it to the member, a
 committed it. These cases are no alarm:
 
 - A member that fetches nothing but still commits is working through the records in its buffer.
-- A member that has just received the partition fetches it before a second look.
+- The time counts from the group's last change of assignments, if its coordinator knows that.
 - Kafka Streams pauses partitions while it restores state. Share groups assign none exclusively.
 - If a broker does not respond, has just started, or is no Ottla 0.5 broker, nothing is known.
 
@@ -99,7 +99,7 @@ def _look(
     found = []
     for member in members:
         silent_ms = {
-            key: min(report[_reading(member, key)].fetch_ms for report in reports)
+            key: min(report[_reading(member, key)].unfetched_ms for report in reports)
             for key in member.partitions
         }
         unfetched = {key for key, ms in silent_ms.items() if ms >= SILENT_MS}

@@ -4,7 +4,7 @@ Kafka's protocol has no field for this. It is a read-only entry among the settin
 which DescribeConfigs returns only if a request names it. Apache Kafka ignores the name.
 
     name    ottla.silence.["CLIENT ID", "HOST", "TOPIC", PARTITION]
-    value   {"fetch_ms": 130000, "commit_ms": null}
+    value   {"fetch_ms": 130000, "commit_ms": null, "assignment_ms": 400000}
 
 A fetch names neither its group nor its member, so the client id and the host stand for the member.
 A reader ignores further keys of the value.
@@ -55,6 +55,15 @@ class Silence:
     commit_ms: int | None
     """The age of the group's last commit for the partition. None if there is no commit, or if this
     broker is not the group's coordinator."""
+    assignment_ms: int | None = None
+    """How long ago a member of the group last received other partitions. None if unknown."""
+
+    @property
+    def unfetched_ms(self) -> int:
+        """`fetch_ms`, without the time before the member may have had the partition."""
+        return (
+            self.fetch_ms if self.assignment_ms is None else min(self.fetch_ms, self.assignment_ms)
+        )
 
     def encode(self) -> str:
         return json.dumps(asdict(self))
@@ -64,7 +73,7 @@ class Silence:
         """The inverse of `encode`. DecodeError."""
         try:
             value = json.loads(text)
-            commit_ms = value["commit_ms"]
-            return cls(int(value["fetch_ms"]), None if commit_ms is None else int(commit_ms))
+            ages_ms = value["commit_ms"], value.get("assignment_ms")
+            return cls(int(value["fetch_ms"]), *(None if ms is None else int(ms) for ms in ages_ms))
         except (ValueError, LookupError, TypeError) as error:
             raise DecodeError(f"not a report of a consumer's silence: {text[:100]!r}") from error

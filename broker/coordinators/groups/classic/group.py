@@ -345,6 +345,10 @@ class ClassicGroup(Group):
         return frozenset(topics)
 
     @property
+    def assigned_timestamp_ms(self) -> int | None:
+        return None if self.stored is None else self.stored.state_timestamp_ms
+
+    @property
     def empty_since_ms(self) -> int | None:
         if self.stored is None or self.state is not GroupState.EMPTY:
             return None

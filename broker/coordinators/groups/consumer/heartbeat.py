@@ -59,6 +59,8 @@ def decide_heartbeat(
     step = Step(member_id, former_id, subscriber, request.owned, request.may_describe)
     following = take_step(group, step, view, turn, settings)
     _set_deadlines(group, member_id, subscriber, following, turn, settings)
+    if following.assigned != current.assigned:
+        group.reassigned_timestamp_ms = turn.moment.timestamp_ms
     # After a lost response, Java's client sends all its fields. librdkafka waits only one heartbeat
     # interval, and then repeats its request. So a changed assignment is sent until it is confirmed.
     if request.member_epoch == JOIN_EPOCH or request.owned == following.assigned:

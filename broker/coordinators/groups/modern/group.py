@@ -59,6 +59,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         "currents",
         "group_id",
         "members",
+        "reassigned_timestamp_ms",
         "revocations",
         "sessions",
         "stored",
@@ -86,6 +87,8 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         The step is to give up work or, in the classic protocol, to join again or to sync."""
         self.unconfirmed: set[str] = set()
         """The members that have not yet reported their changed assignment back. Not in the log."""
+        self.reassigned_timestamp_ms: int | None = None
+        """When a consumer last received other partitions. Not in the log."""
         self._next_assignment_ms = 0
         self._interval_ms = 0
         """The assignment interval, until `start_interval` has added it to the time."""
@@ -179,6 +182,10 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
             self._next_assignment_ms, self._interval_ms = now_ms + self._interval_ms, 0
 
     # ---- time
+
+    @property
+    def assigned_timestamp_ms(self) -> int | None:
+        return self.reassigned_timestamp_ms
 
     def forget(self, member_id: str) -> None:
         """Drop the state of a member that is not in the log."""

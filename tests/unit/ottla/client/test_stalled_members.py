@@ -22,6 +22,7 @@ class Brokers:
         self.brokers = {1: None, 2: None}
         self.fetched, self.committed, self.later = {*fetched}, committed, fetched_later
         self.old, self.silent = old, silent
+        self.assignment_ms = None
 
     def pause(self, milliseconds):
         self.fetched.update(self.later)
@@ -35,7 +36,8 @@ class Brokers:
             assert (reading.client_id, reading.host) == ("app", "10.0.0.7")
             fetch_ms = SILENT_MS - ((broker_id, reading.partition) in self.fetched)
             commit_ms = SILENT_MS - (reading.partition in self.committed)
-            silence = Silence(fetch_ms, commit_ms if broker_id == 1 else None)
+            of_coordinator = (commit_ms, self.assignment_ms) if broker_id == 1 else (None,)
+            silence = Silence(fetch_ms, *of_coordinator)
             return SimpleNamespace(name=name, value=silence.encode())
 
         def request(key, asked, kind):
@@ -49,6 +51,13 @@ def stalled(brokers, group=GROUP, lags=(5, 5)):
     rows = [Progress("t", index, 0, ("m",), lag) for index, lag in enumerate(lags)]
     found = stalled_members(brokers, [(group, rows)])
     return [index for one in found for _, index in one.partitions]
+
+
+@pytest.mark.parametrize(("assignment_ms", "expected"), [(SILENT_MS - 1, []), (SILENT_MS, [0, 1])])
+def test_the_time_before_a_member_had_its_partitions_does_not_count(assignment_ms, expected):
+    brokers = Brokers()
+    brokers.assignment_ms = assignment_ms
+    assert stalled(brokers) == expected
 
 
 def test_only_partitions_with_lag_are_stalled():
