@@ -214,8 +214,7 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     if deleted is None or deleted.undeletion is None or deleted.name != command.deleted_name:
         raise not_undeletable(topic_id)
     _check_name(state, deleted, name)
-    others = (one for one in state.deleted_topics.values() if one is not deleted)
-    first_epoch = first_leader_epochs(others).get(name, 0)
+    first_epoch = first_leader_epochs(state, undeleted=deleted).get(name, 0)
     partitions = [
         replace(one, leader_epoch=max(one.leader_epoch, first_epoch))
         for one in _elected(state, name, state.deleted_partitions[topic_id], deleted.undeletion)

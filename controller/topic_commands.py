@@ -64,7 +64,7 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
     records: list[Record] = []
     names = TopicNames(state.topic_ids)
     topic_ids: set[Uuid] = set()
-    first_epochs = first_leader_epochs(state.deleted_topics.values())
+    first_epochs = first_leader_epochs(state)
     budget = PARTITIONS_MAX
     for number, wanted in enumerate(command.topics):
         response = result.topics.add(name=wanted.name, topic_id=wanted.topic_id)
@@ -100,17 +100,19 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
     return Decision(result, records)
 
 
-def first_leader_epochs(deleted: Iterable[DeletedTopic]) -> dict[str, int]:
+def first_leader_epochs(
+    state: ClusterState, undeleted: DeletedTopic | None = None
+) -> dict[str, int]:
     """The leader epoch with which new partitions begin, by topic name, unless it is 0.
 
-    They begin above the epochs of a deleted topic of the same name, if those ever left 0.
+    From level 29, they begin above the epochs of every other deleted topic of the same name.
     librdkafka ignores a leader whose epoch is below the one that it has seen, even if the topic id
     differs (its issue 4898). An equal epoch would make Java's consumer take the new log for the old
     one, and skip its records.
     """
     epochs: dict[str, int] = {}
-    for topic in deleted:
-        if topic.leader_epoch:
+    for topic in state.deleted_topics.values() if rules_of(state) >= 29 else ():
+        if topic is not undeleted:
             epochs[topic.name] = max(topic.leader_epoch + 1, epochs.get(topic.name, 0))
     return epochs
 
@@ -296,7 +298,7 @@ def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Deci
     result = pb.Result()
     records: list[Record] = []
     budget = PARTITIONS_MAX
-    first_epochs = first_leader_epochs(state.deleted_topics.values()) if names else {}
+    first_epochs = first_leader_epochs(state) if names else {}
     for number, wanted in enumerate(command.topics):
         response = result.topics.add(name=wanted.name)
         try:

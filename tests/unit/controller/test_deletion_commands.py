@@ -159,9 +159,17 @@ def test_a_recreated_topic_continues_the_leader_epochs_from_level_29_on(
     assert cluster.partition("other").leader_epoch == 0
 
 
+def test_a_recreated_topic_has_another_leader_epoch_even_if_the_leader_never_changed():
+    cluster = Cluster(3, level=29)
+    cluster.topic("t", [1, 2, 3])
+    delete(cluster)
+    cluster.topic("t", [1, 2, 3])
+    assert cluster.partition().leader_epoch == 1
+
+
 def test_an_undeleted_topic_continues_the_leader_epochs_of_a_later_topic_of_its_name() -> None:
     cluster, topic_id = deleted_topic()
     with_two_failovers(cluster)
     delete(cluster)
     undelete(cluster, topic_id)
-    assert cluster.partition().leader_epoch == 3
+    assert cluster.partition().leader_epoch == 4
