@@ -107,7 +107,8 @@ def _led(
     if after.leader_id != preferred:
         raise ProtocolError(
             ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE,
-            f"broker {preferred}, preferred for {where}, is not in sync",
+            f"The preferred leader was not available. Broker {preferred} is not in sync for "
+            f"{where}",
         )
     return after
 
