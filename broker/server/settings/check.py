@@ -122,7 +122,7 @@ def _require_controllers(settings: NodeSettings) -> None:
         )
 
 
-def _check_groups(settings: NodeSettings) -> None:
+def _check_groups(settings: NodeSettings) -> list[str]:
     if settings.groups.min_session_timeout_ms > settings.groups.max_session_timeout_ms:
         raise ConfigError(
             "group.min.session.timeout.ms must not exceed group.max.session.timeout.ms"
@@ -131,6 +131,13 @@ def _check_groups(settings: NodeSettings) -> None:
         raise ConfigError(
             "group.share.heartbeat.interval.ms must be below group.share.session.timeout.ms"
         )
+    groups = settings.groups
+    if groups.consumer_heartbeat_interval_ms >= groups.consumer_session_timeout_ms:
+        return [
+            "group.consumer.heartbeat.interval.ms is not below group.consumer.session.timeout.ms, "
+            "so members expire between their heartbeats; lower the interval"
+        ]
+    return []
 
 
 def _check_group_protocols(settings: NodeSettings) -> list[str]:

@@ -123,6 +123,11 @@ def test_a_rack_that_was_not_filled_in_is_a_warning() -> None:
     assert warning.startswith("broker.rack: '$(ZONE)' is a placeholder")
 
 
+def test_a_heartbeat_interval_above_the_session_time_out_is_a_warning() -> None:
+    (warning,) = validate(changed(BASE, group_consumer_heartbeat_interval_ms=50_000))
+    assert warning.startswith("group.consumer.heartbeat.interval.ms is not below")
+
+
 def test_a_short_key_for_delegation_tokens_is_a_warning_that_does_not_show_it() -> None:
     (warning,) = validate(changed(BASE, delegation_token_secret_key="fifteen letters"))
     assert "fewer than 16 characters" in warning
