@@ -42,9 +42,7 @@ def main():
 
     excuses = read_left_out(LEFT_OUT_FILE.read_text())
     listed = tomllib.loads(CLASSES_FILE.read_text())
-    classes = (
-        listed["quick"] if options.quick else [one for part in listed.values() for one in part]
-    )
+    classes = listed["quick"] + ([] if options.quick else listed["others"])
     methods = chosen_methods(classes, options.only)
     shutil.rmtree(options.output, ignore_errors=True)
     options.output.mkdir(parents=True)
@@ -61,7 +59,7 @@ def main():
         print(f"{verdict:8} {run.seconds:5.1f} s  {run.name}", flush=True)
 
     to_run = [method for method in methods if is_to_run(method.name, excuses)]
-    last = [method for method in to_run if method.class_name in listed["on_idle_machine"]]
+    last = [method for method in to_run if matches(method, listed["on_idle_machine"])]
     first = [method for method in to_run if method not in last]
     nodes.use_server_with_commands()
     run_all(first, options.workers, report, options.output)
@@ -85,9 +83,13 @@ def chosen_methods(classes, only):
     named = [one for one in classes if any(fnmatchcase(one, wanted) for wanted in of_classes)]
     methods = methods_of(named) if named else []
     for pattern in patterns:
-        if not any(fnmatchcase(method.name, pattern) for method in methods):
+        if not any(matches(method, [pattern]) for method in methods):
             sys.exit(f"error: no class of {CLASSES_FILE.name} has a test {pattern}")
-    return [one for one in methods if any(fnmatchcase(one.name, wanted) for wanted in patterns)]
+    return [method for method in methods if matches(method, patterns)]
+
+
+def matches(method, patterns):
+    return any(fnmatchcase(method.name, pattern) for pattern in patterns)
 
 
 def run_all(methods, worker_count, report, failures):

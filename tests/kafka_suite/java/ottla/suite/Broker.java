@@ -13,6 +13,7 @@ import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.AbstractResponse;
 import org.apache.kafka.common.requests.RequestHeader;
+import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.metadata.BrokerState;
 
 /** One broker process of Ottla. Python starts and stops it (nodes.py). */
@@ -21,6 +22,7 @@ public final class Broker {
     static final long STOPPED = Long.MAX_VALUE;
 
     private static final long WAIT_NS_MAX = 60_000_000_000L;
+    private static final long RECONNECT_BACKOFF_MS_MAX = 1_200;
     private static final long POLL_NS = 10_000_000L;
 
     final Cluster cluster;
@@ -50,6 +52,7 @@ public final class Broker {
         if (isRunning()) {
             return;
         }
+        boolean isRestart = state == BrokerState.SHUTTING_DOWN;
         Map<String, String> properties = Cluster.properties(config);
         properties.remove("log.dir");
         properties.put("log.dirs", String.join(",", logDirs().stream().map(File::getPath).toList()));
@@ -59,6 +62,11 @@ public final class Broker {
         state = BrokerState.RUNNING;
         long offset = cluster.highestMetadataOffset();
         await(() -> cluster.liveBrokers().stream().allMatch(one -> one.metadataOffset() >= offset));
+        if (isRestart) {
+            // Kafka accepts connections long before its start returns, so tests expect that their
+            // clients have connected again.
+            Utils.sleep(RECONNECT_BACKOFF_MS_MAX);
+        }
     }
 
     public synchronized void stop() {
