@@ -225,6 +225,7 @@ class FakeState:
         self.brokers: dict[int, Any] = {}
         self.topics: dict[Uuid, Any] = {}
         self.topic_ids: dict[str, Uuid] = {}
+        self.deleted_topics: dict[Uuid, Any] = {}
         self.configs: dict[tuple[str, str], dict[str, str]] = {}
         self.default_min_insync_replicas = 1
         self.default_unclean_election = False
