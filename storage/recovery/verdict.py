@@ -91,7 +91,7 @@ def judge(survey: Survey) -> Judgement:
     if circumstances.compacts and (may_be_outdated or is_lost):
         manifest = manifest.changed(deletions=None)
     recovery_point = circumstances.checkpoint.recovery_point if circumstances.checkpoint else 0
-    synced_offset = max(recovery_point, manifest.synced_offset)
+    synced_offset = max(recovery_point, _end_of_listed(survey, manifest, findings))
     stays_closed = _lacks_its_end(survey, manifest, findings, synced_offset)
     return Judgement(manifest.changed(standing=standing), findings, synced_offset, stays_closed)
 
@@ -233,6 +233,17 @@ def _standing_after(survey: Survey, manifest: Manifest, findings: Sequence[Findi
         if is_new and finding.base_offset in ends:
             return Standing.SHORTENED
     return Standing.SOUND
+
+
+def _end_of_listed(survey: Survey, manifest: Manifest, findings: Sequence[Finding]) -> int:
+    """If the last listed segment is missing or foreign, its damaged range reaches to the next file.
+    The only replica would otherwise take the gap for a torn end, and give up the later segments."""
+    if survey.circumstances.is_replicated or not manifest.segments:
+        return manifest.synced_offset
+    last = manifest.segments[-1]
+    if not any(one.base_offset == last.base_offset for one in findings):
+        return last.end_offset
+    return min((base for base in survey.files if base >= last.end_offset), default=last.end_offset)
 
 
 def _lacks_its_end(

@@ -68,7 +68,6 @@ def test_planted_faults_are_found_by_cases_that_pass_without_them() -> None:
         assert f": {SYMPTOMS[planted.name]}: " in found.violation, planted.name
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="compacted segments look foreign")
 def test_the_only_replica_keeps_its_end_with_an_older_manifest_and_no_checkpoints() -> None:
     """The case fails only with the timing of its batch."""
     case = Case.parse("compacted/single/power/age:manifest+remove:/checkpoints")

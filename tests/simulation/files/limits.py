@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from tests.simulation.files.scripts import SCRIPTS
-from tests.simulation.files.settings import Case, Kind, Setup, Stop
+from tests.simulation.files.settings import Case, Setup, Stop
 
 
 class Limit(NamedTuple):
@@ -71,17 +71,7 @@ def _whole_log_of_only_replica(case: Case, _: str) -> bool:
     return is_only and _has(case, r".*:all") and _has(case, r".*:/checkpoints")
 
 
-def _compacted_since_older_record(case: Case, _: str) -> bool:
-    is_chosen = case.situation == (Kind.COMPACTED, Setup.SINGLE, Stop.POWER)
-    return is_chosen and _has(case, r".*:manifest") and _has(case, r"age:/checkpoints")
-
-
 LIMITS = (
-    Limit(
-        "after a power cut, the only replica has no manifest but one from before a compaction",
-        ("shortened",),
-        _compacted_since_older_record,
-    ),
     Limit(
         "the only replica has crashed, and nothing had recorded its newest segments yet",
         ("shortened", "reused", "wrong"),
