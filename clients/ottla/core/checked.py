@@ -1,0 +1,23 @@
+"""The checked mode, in which a node verifies the state that it has resolved in advance.
+
+Logs, partitions and connections keep the answers to questions that rarely change, such as "may this
+client write here?". A missed invalidation would leave a stale answer. With the environment variable
+CHECK_OTTLA_STATE=1, each use computes the answer anew and compares. The tests set it.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+from ottla.core.errors import check
+
+VARIABLE: Final = "CHECK_OTTLA_STATE"
+"""It does not begin with OTTLA_, because those variables are settings."""
+
+is_on = os.environ.get(VARIABLE) == "1"
+
+
+def compare(subject: object, kept: object, computed: object) -> None:
+    """Raises InvariantError if the state that `subject` has kept is stale."""
+    check(kept == computed, "stale state", subject=subject, kept=kept, computed=computed)
