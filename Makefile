@@ -178,6 +178,9 @@ bench-compare: $(GROUP)test $(KAFKA_JARS)/.ready #b# Ottla beside Apache Kafka o
 bench-services: $(GROUP)test $(if $(filter kafka,$(or $(BESIDE),kafka)),$(KAFKA_JARS)/.ready) #b# The load of 20 services; ONLY=cases BESIDE=kafka|release|nothing; needs go, java and mvn
 	@$(BENCH).services $(BENCH_OPTIONS) $(if $(BESIDE),--beside $(BESIDE)) $(if $(CLIENT),--client $(CLIENT))
 
+bench-lines: $(GROUP)test #b# The lines of Python that a record and an idle second execute; DETAILS=1 RELEASE=1; needs go
+	@$(BENCH).lines $(if $(DETAILS),--details) $(if $(RELEASE),--release) $(if $(CLIENT),--client $(CLIENT))
+
 bench-partitions: $(GROUP)test #b# Three brokers with many partitions; PARTITIONS=n
 	@$(BENCH).many_partitions $(BENCH_OPTIONS) $(if $(PARTITIONS),--partitions $(PARTITIONS))
 

@@ -1,0 +1,61 @@
+"""`make bench WHAT=lines`: the lines of Python that three nodes execute under the services' load.
+
+The figure for a record is the difference between two low rates, at which each record is a batch of
+its own. The idle figure is that of the same clients at one record a second.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import tempfile
+from functools import partial
+from pathlib import Path
+
+from tests.benchmark.lines.counts import counted_cluster
+from tests.benchmark.services.__main__ import TOPICS
+from tests.benchmark.services.load import CLIENTS, command_of, started
+from tests.upgrade.releases import RELEASES, released
+
+PARTITIONS = 12
+IDLE_RATE, LOW_RATE, HIGH_RATE = 1, 50, 150
+_SETTLE_SECONDS = 10
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--release", action="store_true", help="count the latest release")
+    parser.add_argument("--secure", action="store_true")
+    parser.add_argument("--client", choices=CLIENTS, default=CLIENTS[0])
+    parser.add_argument("--seconds", type=int, default=20, help="of each rate")
+    parser.add_argument("--only", choices=("record", "idle"))
+    parser.add_argument("--details", action="store_true", help="list files and functions")
+    options = parser.parse_args()
+    python = released(RELEASES[-1]).with_name("python") if options.release else sys.executable
+    with (
+        tempfile.TemporaryDirectory(prefix="ottla-services-") as folder,
+        counted_cluster(python, secure=options.secure) as cluster,
+    ):
+        cluster.target.provide(TOPICS, PARTITIONS)
+        with started(command_of(options.client, Path(folder)), cluster.target, TOPICS) as load:
+            load.run(300, 5)  # the groups join, and each partition receives its first record
+            if options.only != "idle":
+                load.run(LOW_RATE, _SETTLE_SECONDS)
+                low = cluster.count(partial(load.run, LOW_RATE, options.seconds))
+                high = cluster.count(partial(load.run, HIGH_RATE, options.seconds))
+                rate = HIGH_RATE - LOW_RATE * high.seconds / low.seconds
+                record = high.beyond(low).divided(rate * options.seconds)
+                print(f"a record: {record.summary()}")
+                if options.details:
+                    print(record.details(lines_min=0.25))
+            if options.only != "record":
+                load.run(IDLE_RATE, _SETTLE_SECONDS)
+                idle = cluster.count(partial(load.run, IDLE_RATE, options.seconds))
+                second = idle.divided(idle.seconds)
+                print(f"an idle second: {second.lines.total():,.0f} lines")
+                if options.details:
+                    print(second.details(lines_min=40))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,113 @@
+"""Collects the counts of the nodes that counted.py runs, and prints them."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from ottla.core import checked
+from tests.benchmark.services.clusters import Target
+
+_SETTINGS = {"group.initial.rebalance.delay.ms": 0}
+_CALLS_MIN = 0.25
+"""A function is on the way of a record if at least every fourth record calls it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Counts:
+    """The sum of all nodes, by (file, function)."""
+
+    seconds: float
+    lines: Counter = field(default_factory=Counter)
+    calls: Counter = field(default_factory=Counter)
+
+    def beyond(self, other: Counts) -> Counts:
+        """Without what `other` would have counted in the same time."""
+        lines, calls = self.lines.copy(), self.calls.copy()
+        scaled = other.divided(other.seconds / self.seconds)
+        lines.subtract(scaled.lines)
+        calls.subtract(scaled.calls)
+        return Counts(self.seconds, lines, calls)
+
+    def divided(self, divisor: float) -> Counts:
+        lines = Counter({key: count / divisor for key, count in self.lines.items()})
+        calls = Counter({key: count / divisor for key, count in self.calls.items()})
+        return Counts(self.seconds / divisor, lines, calls)
+
+    @property
+    def functions(self) -> list[tuple[str, str]]:
+        return [key for key, calls in self.calls.items() if calls >= _CALLS_MIN]
+
+    @property
+    def files(self) -> set[str]:
+        return {file for file, _ in self.functions}
+
+    def summary(self) -> str:
+        return (
+            f"{self.lines.total():,.0f} lines, {self.calls.total():,.0f} calls, "
+            f"{len(self.functions)} functions in {len(self.files)} files"
+        )
+
+    def details(self, lines_min: float) -> str:
+        """Each file with its functions, the most lines first."""
+        files, rows = Counter(), []
+        for (file, _), lines in self.lines.items():
+            files[file] += lines
+        for file, total in files.most_common():
+            shown = [
+                f"{lines:14.1f} {self.calls[key]:7.1f}x {key[1]}"
+                for key, lines in self.lines.most_common()
+                if key[0] == file and abs(lines) >= lines_min
+            ]
+            if shown:
+                rows += [f"{total:8.1f} {file}", *shown]
+        return "\n".join(rows)
+
+
+@dataclass(frozen=True, slots=True)
+class CountedCluster:
+    target: Target
+    sockets_folder: str
+
+    def count(self, work: Callable[[], object]) -> Counts:
+        with contextlib.ExitStack() as stack:
+            nodes = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in self.target.pids]
+            for node, pid in zip(nodes, self.target.pids, strict=True):
+                node.settimeout(60)
+                node.connect(f"{self.sockets_folder}/{pid}")
+            for node in nodes:
+                node.recv(1)
+            began = time.monotonic()
+            work()
+            counts = Counts(time.monotonic() - began)
+            for node in nodes:
+                node.shutdown(socket.SHUT_WR)
+            for node in nodes:
+                for file, function, lines, calls in json.load(stack.enter_context(node.makefile())):
+                    counts.lines[file, function] += lines
+                    counts.calls[file, function] += calls
+        return counts
+
+
+@contextlib.contextmanager
+def counted_cluster(
+    python: str | Path = sys.executable, *, secure: bool = False, settings: dict | None = None
+) -> Iterator[CountedCluster]:
+    """Three nodes of the server that is installed for `python`."""
+    options = json.dumps({"secure": secure, "settings": _SETTINGS | (settings or {})})
+    program, pipe = Path(__file__).with_name("counted.py"), subprocess.PIPE
+    with tempfile.TemporaryDirectory(prefix="ottla-lines-") as folder:
+        command = [python, "-I", program, "cluster", folder, options]
+        environment = os.environ | {checked.VARIABLE: "0"}
+        with subprocess.Popen(command, stdin=pipe, stdout=pipe, env=environment) as process:
+            yield CountedCluster(Target(*json.loads(process.stdout.readline())), folder)
