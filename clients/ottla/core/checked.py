@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from ottla.core.errors import check
+from ottla.core.checks import check
 
 VARIABLE: Final = "CHECK_OTTLA_STATE"
 """It does not begin with OTTLA_, because those variables are settings."""
