@@ -9,17 +9,26 @@ from __future__ import annotations
 import argparse
 import sys
 import tempfile
-from functools import partial
 from pathlib import Path
 
-from tests.benchmark.lines.counts import counted_cluster
+from tests.benchmark.lines.counts import CountedCluster, Counts, counted_cluster
 from tests.benchmark.services.__main__ import TOPICS
-from tests.benchmark.services.load import CLIENTS, command_of, started
+from tests.benchmark.services.load import CLIENTS, Load, command_of, started
 from tests.upgrade.releases import RELEASES, released
 
 PARTITIONS = 12
 IDLE_RATE, LOW_RATE, HIGH_RATE = 1, 50, 150
 _SETTLE_SECONDS = 10
+_MEDIAN_MS_MAX = 100
+
+
+def count_at(cluster: CountedCluster, load: Load, rate: int, seconds: int) -> Counts:
+    figures = {}
+    counts = cluster.count(lambda: figures.update(load.run(rate, seconds)))
+    print(f"{rate} records a second: a median of {figures['p50_ms']:.0f} ms", flush=True)
+    if figures["p50_ms"] > _MEDIAN_MS_MAX:
+        sys.exit("this machine is too busy: records share requests, so the count would be too low")
+    return counts
 
 
 def main() -> None:
@@ -41,8 +50,8 @@ def main() -> None:
             load.run(300, 5)  # the groups join, and each partition receives its first record
             if options.only != "idle":
                 load.run(LOW_RATE, _SETTLE_SECONDS)
-                low = cluster.count(partial(load.run, LOW_RATE, options.seconds))
-                high = cluster.count(partial(load.run, HIGH_RATE, options.seconds))
+                low = count_at(cluster, load, LOW_RATE, options.seconds)
+                high = count_at(cluster, load, HIGH_RATE, options.seconds)
                 rate = HIGH_RATE - LOW_RATE * high.seconds / low.seconds
                 record = high.beyond(low).divided(rate * options.seconds)
                 print(f"a record: {record.summary()}")
@@ -50,7 +59,7 @@ def main() -> None:
                     print(record.details(lines_min=0.25))
             if options.only != "record":
                 load.run(IDLE_RATE, _SETTLE_SECONDS)
-                idle = cluster.count(partial(load.run, IDLE_RATE, options.seconds))
+                idle = count_at(cluster, load, IDLE_RATE, options.seconds)
                 second = idle.divided(idle.seconds)
                 print(f"an idle second: {second.lines.total():,.0f} lines")
                 if options.details:

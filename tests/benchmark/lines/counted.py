@@ -3,8 +3,9 @@
     counted.py cluster FOLDER OPTIONS    prints what a client needs, and runs until its input ends
     counted.py node FOLDER ARGUMENTS     is `ottla-server ARGUMENTS`
 
-A node listens on the socket FOLDER/PID. It counts while a client is connected. When the client ends
-its input, the node responds with a list of [file, function, lines, calls] as JSON.
+A node listens on the socket FOLDER/PID. It counts while a client is connected. Each byte from the
+client ends a period. After the last one, the node responds with JSON: for each period, a list of
+[file, function, lines, calls].
 
 The Python of a release runs this file too, so it imports nothing from the tests.
 """
@@ -17,11 +18,16 @@ import socket
 import sys
 import threading
 from collections import defaultdict
+from functools import cache
 from unittest.mock import patch
 
 
-def count_during(wait) -> list[tuple[str, str, int, int]]:
-    """Counts in all threads, and in libraries too."""
+def count_during(work) -> list[tuple[str, str, int, int]]:
+    return count_periods(work() for _ in range(1))[0]
+
+
+def count_periods(ends) -> list[list[tuple[str, str, int, int]]]:
+    """Counts in all threads, and in libraries too. Each item of `ends` ends a period."""
     monitoring = sys.monitoring
     tool, events = monitoring.PROFILER_ID, monitoring.events
     codes, lines, calls = {}, defaultdict(int), defaultdict(int)
@@ -37,15 +43,24 @@ def count_during(wait) -> list[tuple[str, str, int, int]]:
     monitoring.register_callback(tool, events.LINE, on_line)
     monitoring.register_callback(tool, events.PY_START, on_call)
     monitoring.set_events(tool, events.LINE | events.PY_START)
-    wait()
+    periods = []
+    for _ in ends:
+        periods.append((lines, calls))
+        lines, calls = defaultdict(int), defaultdict(int)
     monitoring.set_events(tool, 0)
     monitoring.free_tool_id(tool)
+    return [_rows(codes, *period) for period in periods]
+
+
+def _rows(codes, lines, calls) -> list[tuple[str, str, int, int]]:
     return [
         (_relative(code.co_filename), code.co_qualname, lines[key], calls[key])
         for key, code in [*codes.items()]
+        if key in lines and code.co_filename != __file__
     ]
 
 
+@cache
 def _relative(path: str) -> str:
     """The same in a checkout and in an installation."""
     folder = max((one for one in sys.path if path.startswith(f"{one}/")), key=len, default="")
@@ -55,15 +70,14 @@ def _relative(path: str) -> str:
 def _serve_counts(server: socket.socket) -> None:
     while True:
         with server.accept()[0] as client:
-            _respond(client)
+            client.sendall(json.dumps(count_periods(_ends_from(client))).encode())
 
 
-def _respond(client: socket.socket) -> None:
-    def wait() -> None:
-        client.sendall(b" ")  # counting has begun
-        client.recv(1)
-
-    client.sendall(json.dumps(count_during(wait)).encode())
+def _ends_from(client: socket.socket):
+    client.sendall(b" ")  # a period has begun
+    while client.recv(1):
+        yield
+        client.sendall(b" ")
 
 
 def run_node(folder: str, *arguments: str) -> None:

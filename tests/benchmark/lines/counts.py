@@ -80,6 +80,10 @@ class CountedCluster:
     sockets_folder: str
 
     def count(self, work: Callable[[], object]) -> Counts:
+        return self.count_each(work, times=1)[0]
+
+    def count_each(self, work: Callable[[], object], times: int) -> list[Counts]:
+        periods = []
         with contextlib.ExitStack() as stack:
             nodes = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in self.target.pids]
             for node, pid in zip(nodes, self.target.pids, strict=True):
@@ -87,16 +91,21 @@ class CountedCluster:
                 node.connect(f"{self.sockets_folder}/{pid}")
             for node in nodes:
                 node.recv(1)
-            began = time.monotonic()
-            work()
-            counts = Counts(time.monotonic() - began)
+            for _ in range(times):
+                began = time.monotonic()
+                work()
+                periods.append(Counts(time.monotonic() - began))
+                for node in nodes:
+                    node.sendall(b" ")
+                    node.recv(1)
             for node in nodes:
                 node.shutdown(socket.SHUT_WR)
-            for node in nodes:
-                for file, function, lines, calls in json.load(stack.enter_context(node.makefile())):
-                    counts.lines[file, function] += lines
-                    counts.calls[file, function] += calls
-        return counts
+                found = json.load(stack.enter_context(node.makefile()))
+                for counts, rows in zip(periods, found, strict=True):
+                    for file, function, lines, calls in rows:
+                        counts.lines[file, function] += lines
+                        counts.calls[file, function] += calls
+        return periods
 
 
 @contextlib.contextmanager
