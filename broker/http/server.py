@@ -24,7 +24,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.api.network.limits import Descriptors
+from broker.api.network.descriptors import Descriptors
 from broker.common.listening import Backlog, bind_fault
 from broker.http.connection_slots import ConnectionSlot, ConnectionSlots
 from broker.http.routes import HttpLimits, Site

@@ -34,6 +34,8 @@ from typing import Any, Final, Protocol, cast
 
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network import socket_buffers
+from broker.api.network.accounts import NodeAccount, OwnerAccount
+from broker.api.network.buffer_pool import BufferPool
 from broker.api.network.client_log import ClientLog
 from broker.api.network.client_times import client_times
 from broker.api.network.dispatch import Dispatcher
@@ -44,7 +46,8 @@ from broker.api.network.framing import (
     TURN_BYTES,
     FrameBuffer,
 )
-from broker.api.network.limits import BufferPool, Mute, NetworkLimits, NodeAccount, OwnerAccount
+from broker.api.network.limits import NetworkLimits
+from broker.api.network.mute import Mute
 from broker.api.network.transfer import ResponseWriter
 from broker.api.network.unsent import UnsentResponses
 from broker.api.security.principal_rules import PrincipalRules

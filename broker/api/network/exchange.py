@@ -9,7 +9,7 @@ from time import perf_counter_ns
 from typing import Any
 
 from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec
-from broker.api.network.limits import OwnerAccount
+from broker.api.network.accounts import OwnerAccount
 from broker.api.network.pending import Failed
 from broker.api.security.permissions import AccessCheck
 from broker.api.security.session import Session

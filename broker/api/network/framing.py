@@ -18,7 +18,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import Final
 
-from broker.api.network.limits import BufferPool
+from broker.api.network.buffer_pool import BufferPool
 from broker.api.network.proxy_protocol import UNEXPECTED_HEADER, is_header
 from ottla.core.errors import DecodeError
 from storage.runtime.buffers import SingleUseBuffer

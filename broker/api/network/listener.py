@@ -20,19 +20,15 @@ from typing import Any, Final
 
 from broker.api.network import socket_buffers
 from broker.api.network.acceptor import Acceptor, Handshake
+from broker.api.network.accounts import NodeAccount
+from broker.api.network.address_limits import AddressLimits
+from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
 from broker.api.network.client_log import ClientLog
 from broker.api.network.connection import Connection
+from broker.api.network.descriptors import CONNECTIONS_ASSURED, Descriptors
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.eviction import EvictionPolicy
-from broker.api.network.limits import (
-    CONNECTIONS_ASSURED,
-    POOLED_BUFFER_BYTES,
-    AddressLimits,
-    BufferPool,
-    Descriptors,
-    NetworkLimits,
-    NodeAccount,
-)
+from broker.api.network.limits import NetworkLimits
 from broker.api.network.pending import contained
 from broker.api.network.proxy_protocol import Network
 from broker.api.network.unsent import UnsentResponses

@@ -316,7 +316,9 @@ class ResponseWriter:
     def _queue_checked(self, sending: _Sending, check: SliceCheck, batches: memoryview) -> None:
         """While memory is short, a large batch is checked once for each of up to eight parts."""
         size_max = max(budget.response_bytes_max, len(batches) // 8 + 1)
-        data = batches[sending.sent - check.checked_bytes + len(batches) :][:size_max]
+        piece_start = check.checked_bytes - len(batches)
+        unsent = batches[sending.sent - piece_start :]
+        data = unsent[:size_max]
         sending.sent += len(data)
         self._file_bytes -= len(data)
         if sending.sent >= check.checked_bytes:

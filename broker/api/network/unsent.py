@@ -30,8 +30,11 @@ class UnsentResponses:
 
     def note(self, sender: Sender, held_bytes: int, *, has_sent: bool = False) -> None:
         """`sender` has this many bytes in memory. A response of any size may be the only one."""
-        held, count = self._held, max(held_bytes - UNCOUNTED_BYTES, 0)
-        self.bytes += count - (held.pop if has_sent or not count else held.get)(sender, 0)
+        held = self._held
+        count = max(held_bytes - UNCOUNTED_BYTES, 0)
+        self.bytes += count - held.get(sender, 0)
+        if has_sent or not count:
+            held.pop(sender, None)  # it loses its place in the order
         if count:
             held[sender] = count
         while self.bytes > self.bytes_max and len(held) > 1:

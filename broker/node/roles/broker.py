@@ -13,8 +13,8 @@ from broker.api.handlers import handlers, load_later
 from broker.api.handlers.services import BrokerServices
 from broker.api.network.client_times import client_times
 from broker.api.network.cut_offs import enforce_cut_offs
+from broker.api.network.descriptors import Descriptors
 from broker.api.network.dispatch import Dispatcher
-from broker.api.network.limits import Descriptors
 from broker.api.network.listener import Listener, Server
 from broker.api.network.opening import open_listeners, warn_of_unresolved
 from broker.api.security.sasl.credentials import Credentials

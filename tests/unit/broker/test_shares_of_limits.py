@@ -7,8 +7,8 @@ import threading
 import pytest
 
 from broker.api.fetching.sessions import FetchedPartition, FetchSessionCache
+from broker.api.network.accounts import NodeAccount
 from broker.api.network.eviction import GUESTS_ASSURED, EvictionPolicy
-from broker.api.network.limits import NodeAccount
 from broker.api.security.sasl.credentials import Derivations
 from broker.api.security.sasl.exchange import CannotCheck
 from broker.http.connection_slots import ConnectionSlots

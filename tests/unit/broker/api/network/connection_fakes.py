@@ -12,10 +12,12 @@ from typing import Any, cast
 
 from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import HandlerSpec
+from broker.api.network.accounts import NodeAccount
+from broker.api.network.buffer_pool import BufferPool
 from broker.api.network.client_log import ClientLog
 from broker.api.network.connection import Connection
 from broker.api.network.dispatch import Dispatcher
-from broker.api.network.limits import BufferPool, NetworkLimits, NodeAccount
+from broker.api.network.limits import NetworkLimits
 from broker.api.network.unsent import UnsentResponses
 from broker.api.quotas.table import Client, QuotaKind
 from broker.api.security.authorizer import AllowAll

@@ -3,8 +3,8 @@ import struct
 
 import pytest
 
+from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
 from broker.api.network.framing import FrameBuffer
-from broker.api.network.limits import POOLED_BUFFER_BYTES, BufferPool
 from ottla.core.errors import DecodeError
 
 REQUEST_BYTES_MAX = 1_000_000

@@ -1,4 +1,5 @@
-from broker.api.network.limits import POOLED_BUFFER_BYTES, BufferPool, NodeAccount
+from broker.api.network.accounts import NodeAccount
+from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
 
 
 def test_a_buffer_given_back_is_the_next_one_taken() -> None:

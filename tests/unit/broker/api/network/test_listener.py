@@ -10,9 +10,11 @@ from typing import Any, cast
 import pytest
 
 from broker.api.handlers.services import BrokerServices
+from broker.api.network.address_limits import AddressLimits
 from broker.api.network.connection import Connection
+from broker.api.network.descriptors import CONNECTIONS_ASSURED, reserve
 from broker.api.network.dispatch import Dispatcher
-from broker.api.network.limits import CONNECTIONS_ASSURED, AddressLimits, NetworkLimits, reserve
+from broker.api.network.limits import NetworkLimits
 from broker.api.network.listener import Listener, Server
 from broker.api.security.authorizer import AllowAll
 from broker.common.measures import ErrorCounts
@@ -135,7 +137,7 @@ def test_without_spare_descriptors_only_the_first_clients_are_accepted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     node, clock = server()
-    monkeypatch.setattr("broker.api.network.limits.RESERVE_MIN", 2**40)
+    monkeypatch.setattr("broker.api.network.descriptors.RESERVE_MIN", 2**40)
     for _ in range(CONNECTIONS_ASSURED):
         assert not [*node.problems()]
         assert node.descriptor_refusal(0) is None

@@ -3,9 +3,10 @@
 import struct
 
 from broker.api.handlers.spec import EncodedResponse
+from broker.api.network.accounts import NodeAccount
+from broker.api.network.buffer_pool import SMALL_BUFFER_BYTES, BufferPool
 from broker.api.network.connection import Connection
 from broker.api.network.framing import FrameBuffer
-from broker.api.network.limits import SMALL_BUFFER_BYTES, BufferPool, NodeAccount
 from broker.api.network.unsent import SMALL_BYTES, UNCOUNTED_BYTES
 from storage.runtime.memory import MIB, budget
 from tests.support.broker.transport import FakeTransport

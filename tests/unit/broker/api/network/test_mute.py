@@ -3,7 +3,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from broker.api.network.limits import Mute
+from broker.api.network.mute import Mute
 from tests.support.waiting import SECONDS_MAX
 
 

@@ -13,9 +13,9 @@ from types import SimpleNamespace
 import pytest
 
 from broker.api.handlers import produce
+from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES
 from broker.api.network.connection import Connection
 from broker.api.network.dispatch import Dispatcher
-from broker.api.network.limits import POOLED_BUFFER_BYTES
 from broker.api.network.single_batch import VERSIONS, SingleBatch
 from broker.api.quotas.table import QuotaKind
 from ottla.core.errors import ErrorCode

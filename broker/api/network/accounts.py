@@ -1,0 +1,173 @@
+"""The account of all requests in flight on a node, and the part of each user.
+
+A request is *in flight* from its dispatch until its response is passed to the writer. Only requests
+that have to wait are counted, since the response to any other is ready before the next request is
+read. The bytes of a frame that is larger than a pooled buffer are counted before its buffer is
+allocated. A thousand clients that each announce 100 MB therefore cannot exhaust the memory.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+from weakref import WeakValueDictionary
+
+
+class NodeAccount:
+    """The requests and bytes in flight on all connections, and the connections that wait for
+    capacity.
+
+    This cannot deadlock: a connection may always have one request in flight, and a request of any
+    size is accepted if no others are in flight.
+    """
+
+    __slots__ = ("_owners", "_waiting", "bytes", "bytes_max", "requests", "requests_max", "waits")
+
+    def __init__(self, requests_max: int, bytes_max: int) -> None:
+        self.requests_max = requests_max
+        self.bytes_max = bytes_max
+        self.requests = 0
+        self.bytes = 0
+        self.waits = 0
+        """How often a connection found no capacity."""
+        self._waiting: deque[Callable[[], None]] = deque()
+        self._owners: WeakValueDictionary[str, OwnerAccount] = WeakValueDictionary()
+
+    def resize(self, bytes_max: int) -> None:
+        before, self.bytes_max = self.bytes_max, bytes_max
+        if bytes_max > before:
+            self._wake()
+
+    def of(self, owner: str) -> OwnerAccount:
+        """The part of one user or address. It exists while somebody refers to it."""
+        found = self._owners.get(owner)
+        if found is None:
+            found = self._owners[owner] = OwnerAccount(self)
+        return found
+
+    def has_capacity(self) -> bool:
+        """Whether a connection that already has waiting requests may serve one more."""
+        return self.requests < self.requests_max and self.bytes < self.bytes_max
+
+    def maybe_take_bytes(self, count: int) -> bool:
+        """Reserve `count` bytes for a large frame if they fit, or if no bytes are in use."""
+        if self.bytes and self.bytes + count > self.bytes_max:
+            return False
+        self.bytes += count
+        return True
+
+    def give_bytes(self, count: int) -> None:
+        self.bytes -= count
+        self._wake()
+
+    def enter(self, request_bytes: int) -> None:
+        """Count a request that starts to wait for its response."""
+        self.requests += 1
+        self.bytes += request_bytes
+
+    def leave(self, request_bytes: int) -> None:
+        """Remove a request that has its response, or whose response nobody needs."""
+        self.requests -= 1
+        self.bytes -= request_bytes
+        if self._waiting:
+            self._wake()
+
+    def call_when_capacity(self, callback: Callable[[], None]) -> None:
+        """Call `callback` once when there is capacity again, after the callbacks that wait
+        already."""
+        self.waits += 1
+        self._waiting.append(callback)
+
+    def _wake(self) -> None:
+        # Each connection that waits is called once. If it still finds no capacity, it waits again.
+        if self._waiting and self.has_capacity():
+            woken = self._waiting
+            self._waiting = deque()
+            for callback in woken:
+                callback()
+
+
+ASSURED_PART: Final = 128
+"""Each owner can use this fraction of the node's limits, whatever the others use. By default, that
+is 512 requests and 2 MiB."""
+OVERDRAFT_FACTOR: Final = 1.5
+"""The assured parts of all owners together end at this multiple of the limit of bytes."""
+
+
+class OwnerAccount:
+    """The part of a `NodeAccount` that one user or address uses. It has the same methods.
+
+    An owner's large frames may take at most twice as many bytes as stay free. A client that
+    announces large requests and sends them slowly therefore delays only itself.
+    """
+
+    __slots__ = ("__weakref__", "_bytes", "_is_queued", "_node", "_requests", "_waiting")
+
+    def __init__(self, node: NodeAccount) -> None:
+        self._node = node
+        self._requests = 0
+        self._bytes = 0
+        self._waiting: list[Callable[[], None]] = []
+        self._is_queued = False
+
+    def has_capacity(self) -> bool:
+        return self._node.has_capacity() or self._is_assured(0)
+
+    def maybe_take_bytes(self, count: int) -> bool:
+        node = self._node
+        if self._is_assured(count):
+            node.bytes += count
+        elif self._exceeds_share(count) or not node.maybe_take_bytes(count):
+            return False
+        self._bytes += count
+        return True
+
+    def give_bytes(self, count: int) -> None:
+        self._bytes -= count
+        self._node.give_bytes(count)
+        if self._waiting and self._is_assured(0):
+            self._wake()
+
+    def enter(self, request_bytes: int) -> None:
+        self._requests += 1
+        self._bytes += request_bytes
+        self._node.enter(request_bytes)
+
+    def leave(self, request_bytes: int) -> None:
+        self._requests -= 1
+        self._bytes -= request_bytes
+        self._node.leave(request_bytes)
+        if self._waiting and self._is_assured(0):
+            self._wake()
+
+    def call_when_capacity(self, callback: Callable[[], None]) -> None:
+        self._waiting.append(callback)
+        if self._is_queued:
+            self._node.waits += 1
+        else:
+            self._is_queued = True
+            self._node.call_when_capacity(self._on_node_capacity)
+
+    def _is_assured(self, count: int) -> bool:
+        return (
+            self._requests < self._node.requests_max // ASSURED_PART
+            and self._bytes + count < self._node.bytes_max // ASSURED_PART
+            and self._node.bytes < OVERDRAFT_FACTOR * self._node.bytes_max
+        )
+
+    def _exceeds_share(self, count: int) -> bool:
+        """An owner that has next to nothing in flight may send a frame of any size."""
+        node = self._node
+        free = node.bytes_max - node.bytes - count
+        exceeds_assured_part = self._bytes > node.bytes_max // ASSURED_PART
+        return exceeds_assured_part and self._bytes + count > 2 * free
+
+    def _on_node_capacity(self) -> None:
+        self._is_queued = False
+        self._wake()
+
+    def _wake(self) -> None:
+        woken, self._waiting = self._waiting, []
+        for callback in woken:
+            callback()

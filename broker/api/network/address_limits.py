@@ -1,0 +1,98 @@
+"""The connection limits of single hosts (`max.connections.per.ip.overrides`)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import logging
+import socket
+from typing import Final
+
+from ottla.core.broker_configs import (
+    MAX_CONNECTIONS_PER_IP_OVERRIDES,
+    limits_by_host,
+)
+
+logger = logging.getLogger(__name__)
+
+LOOK_UP_SECONDS_MAX: Final = 5.0
+REFRESH_SECONDS: Final = 60.0
+
+
+class AddressLimits:
+    """The setting's value, by address.
+
+    A host name stands for all its addresses, and each of them has the limit. Names are looked up
+    again every minute, since containers change their addresses. If a look-up fails, the name keeps
+    the addresses that it had. An entry with an address takes precedence over one with a name.
+    """
+
+    def __init__(self, text: str) -> None:
+        self._by_address: dict[str, int] = {}
+        self._by_name: dict[str, int] = {}
+        self._addresses: dict[str, list[str]] = {}
+        """Of each name that was looked up."""
+        self._changed = asyncio.Event()
+        self.configure(text)
+
+    def configure(self, text: str) -> None:
+        """Apply a valid value of the setting. `run` looks its new names up."""
+        self._by_address, self._by_name = {}, {}
+        for host, limit in limits_by_host(text).items():
+            if (address := _canonical(host)) is not None:
+                self._by_address[address] = limit
+            else:
+                self._by_name[host] = limit
+        self._addresses = {n: found for n, found in self._addresses.items() if n in self._by_name}
+        self._changed.set()
+
+    def limit_of(self, peer: str) -> int | None:
+        """The most connections from this address, or None if it has no limit of its own."""
+        if not self._by_address and not self._by_name:
+            return None
+        address = _canonical(peer) or peer
+        if address in self._by_address:
+            return self._by_address[address]
+        named = (name for name, found in self._addresses.items() if address in found)
+        return max((self._by_name[name] for name in named), default=None)
+
+    async def run(self) -> None:
+        """Keep the addresses of the names current until cancelled."""
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(REFRESH_SECONDS if self._by_name else None):
+                    await self._changed.wait()
+            await self.look_up()
+
+    async def look_up(self) -> None:
+        """Find the addresses of all names, within LOOK_UP_SECONDS_MAX."""
+        self._changed.clear()
+        await asyncio.gather(*map(self._look_up, [*self._by_name]))
+
+    async def _look_up(self, name: str) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            async with asyncio.timeout(LOOK_UP_SECONDS_MAX):
+                found = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            if name in self._by_name and name not in self._addresses:
+                self._addresses[name] = []
+                logger.warning(
+                    "%s: the host '%s' has no address (%s); its limit applies once it has one",
+                    MAX_CONNECTIONS_PER_IP_OVERRIDES.name,
+                    name,
+                    str(error) or "the look-up timed out",
+                )
+        else:
+            if name in self._by_name:
+                self._addresses[name] = [_canonical(str(one[4][0])) or "" for one in found]
+
+
+def _canonical(host: str) -> str | None:
+    """One spelling for each address, also of IPv4 clients of an IPv6 socket. None for a name."""
+    try:
+        address = ipaddress.ip_address(host.partition("%")[0])
+    except ValueError:
+        return None
+    return str(getattr(address, "ipv4_mapped", None) or address)

@@ -1,0 +1,55 @@
+"""Keeps connections from using the file descriptors that logs and other nodes need."""
+
+from __future__ import annotations
+
+import errno
+import os
+import resource
+from collections.abc import Callable
+from typing import Final
+
+RESERVE_MIN: Final = 96
+CONNECTIONS_ASSURED: Final = 32
+"""So many connections of clients may use the reserve, so that tools can always reach the node."""
+_PER_LOG: Final = 2
+"""An allowance for the files of older segments, which a log opens for readers and for syncs."""
+
+
+def reserve(limit: int, log_count: int) -> int:
+    """How many of `limit` descriptors connections leave free: at most half of what logs leave."""
+    return max(RESERVE_MIN, min(limit // 8 + _PER_LOG * log_count, (limit - log_count) // 2))
+
+
+class Descriptors:
+    """The descriptors of this process. `log_count` returns the number of open logs.
+
+    A new descriptor always has the lowest free number. Connections are accepted only while that
+    number is below the process's limit less a reserve, so the numbers of the reserve stay free for
+    logs and for other nodes. This needs no count of open files, and follows a limit that changes
+    while the node runs.
+    """
+
+    def __init__(self, log_count: Callable[[], int] = lambda: 0) -> None:
+        self._log_count = log_count
+
+    def shortage(self, *, may_use_reserve: bool = False) -> str | None:
+        """Why no descriptor is left for another connection, or None if one is."""
+        limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        try:
+            lowest_free = os.open(os.devnull, os.O_RDONLY)
+        except OSError as error:
+            if error.errno == errno.ENFILE:
+                return "the machine has no file descriptor left (fs.file-max)"
+            if error.errno == errno.EMFILE:
+                return f"the process uses all of its {limit} file descriptors (ulimit -n)"
+            return None
+        os.close(lowest_free)
+        if may_use_reserve or limit == resource.RLIM_INFINITY:
+            return None
+        reserved = reserve(limit, self._log_count())
+        if lowest_free < limit - reserved:
+            return None
+        return (
+            f"the process may open {limit} files (ulimit -n), and the last {reserved} are reserved "
+            "for logs"
+        )

@@ -1,0 +1,38 @@
+"""The pause of a client that exceeds a quota (KIP-219)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+
+class Mute:
+    """The pause of one connection. `on_end` is called when it ends."""
+
+    __slots__ = ("_loop", "_on_end", "_timer", "_until_s", "is_on")
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, on_end: Callable[[], None]) -> None:
+        self._loop = loop
+        self._on_end = on_end
+        self._until_s = 0.0  # in the loop's time
+        self._timer: asyncio.TimerHandle | None = None
+        self.is_on = False
+
+    def extend(self, throttle_ms: int) -> None:
+        """Pause for `throttle_ms` from now on, unless the current pause lasts longer."""
+        self._until_s = max(self._until_s, self._loop.time() + throttle_ms / 1000)
+        if not self.is_on:
+            self.is_on = True
+            self._timer = self._loop.call_at(self._until_s, self._maybe_end)
+
+    def cancel(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _maybe_end(self) -> None:
+        self._timer = None
+        if self._loop.time() < self._until_s:  # it was extended
+            self._timer = self._loop.call_at(self._until_s, self._maybe_end)
+        else:
+            self.is_on = False
+            self._on_end()
