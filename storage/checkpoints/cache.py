@@ -36,7 +36,7 @@ from __future__ import annotations
 import random
 import threading
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import pairwise
 from struct import Struct
 from typing import Protocol
@@ -68,9 +68,14 @@ class LogKey:
     directory_id: Uuid
     topic_id: Uuid
     partition: int
+    encoded: bytes = field(init=False, compare=False, repr=False)
+
+    def __post_init__(self) -> None:
+        encoded = self.directory_id + self.topic_id + _PARTITION.pack(self.partition)
+        object.__setattr__(self, "encoded", encoded)
 
     def encode(self) -> bytes:
-        return self.directory_id + self.topic_id + _PARTITION.pack(self.partition)
+        return self.encoded
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,7 +230,12 @@ class Checkpoints:
         return self._read_int64(b"h" + key.encode())
 
     def note_high_watermark(self, key: LogKey, high_watermark: int) -> None:
-        self._note(b"h" + key.encode(), _INT64.pack(high_watermark))
+        self.note_high_watermarks([(key, high_watermark)])
+
+    def note_high_watermarks(self, offsets: Iterable[tuple[LogKey, int]]) -> None:
+        values = {b"h" + key.encoded: _INT64.pack(offset) for key, offset in offsets}
+        with self._lock:
+            self._noted.update(values)
 
     def clean_offset(self, key: LogKey) -> int | None:
         return self._read_int64(b"c" + key.encode())

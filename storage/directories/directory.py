@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import logging
+import threading
 from enum import Enum
+from typing import Protocol
+from weakref import WeakKeyDictionary
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -23,14 +26,25 @@ class StopState(Enum):
     UNCLEAN = "unclean"  # anything else, a new directory included: unsynced data may be lost
 
 
+class DependentLog(Protocol):
+    def resolve_health(self) -> None: ...
+
+
 class LogDirectory:
     """One directory of `log.dirs`.
 
     A disk fault takes the directory offline until the process restarts. A full disk only prevents
     appends (`free_space`).
+
+    Each append reads `appendable` and `is_unable`, so they are fields. Every change of their causes
+    computes them again, in any thread, under `health_lock`.
     """
 
     __slots__ = (
+        "_is_stuck",
+        "_logs",
+        "_running",
+        "appendable",
         "checkpoints_id",
         "checkpoints_lost",
         "checkpoints_older",
@@ -40,12 +54,12 @@ class LogDirectory:
         "failure",
         "free_space",
         "has_manifests",
+        "health_lock",
         "is_hanging",
-        "is_stuck",
+        "is_unable",
         "last_broker_epoch",
         "open_segments",
         "path",
-        "running",
         "stop_state",
         "suspect",
         "writer",
@@ -64,7 +78,12 @@ class LogDirectory:
         self.path = path
         self.directory_id = directory_id
         self.stop_state = stop_state
-        self.free_space = FreeSpace(path) if free_space is None else free_space
+        self.health_lock = threading.RLock()
+        self._logs: WeakKeyDictionary[DependentLog, None] = WeakKeyDictionary()
+        self.appendable = False
+        """Whether logs may change: the directory is online, and its mark says `running`."""
+        self.is_unable = False
+        """Whether the directory keeps its records, but is unable to store more at present."""
         # The epoch of the process that used the directory before this one. The controller compares
         # it.
         self.last_broker_epoch = last_broker_epoch
@@ -78,7 +97,7 @@ class LogDirectory:
         # Whether they were written before the clean stop that the mark records.
         self.checkpoints_older = False
         self.has_manifests = False  # whether meta.properties says that the logs use manifests
-        self.running = False  # whether the mark durably says `running`: only then may logs append
+        self._running = False
         self.failure: str | None = None
         self.open_segments = OpenSegments()
         self.damage_count = 0  # damaged ranges and files that this process has found here
@@ -86,8 +105,9 @@ class LogDirectory:
         # Set by the broker from the writer's samples: how long a write takes, and whether one has
         # not ended for many seconds.
         self.delay_ms = 0
-        self.is_stuck = False
+        self._is_stuck = False
         self.is_hanging = False  # a write just before the opening of logs did not end in time
+        self.use_free_space(free_space or FreeSpace(path))
 
     @property
     def knows_log_ends(self) -> bool:
@@ -96,14 +116,47 @@ class LogDirectory:
         return self.stop_state is StopState.CLEAN and has_checkpoints
 
     @property
-    def is_unable(self) -> bool:
-        """Whether the directory keeps its records, but is unable to store more at present."""
-        return self.free_space.full or self.is_stuck
+    def running(self) -> bool:
+        """Whether the mark durably says `running`. Only then may logs append."""
+        return self._running
+
+    @running.setter
+    def running(self, running: bool) -> None:
+        with self.health_lock:
+            self._running = running
+            self._resolve_health()
 
     @property
-    def appendable(self) -> bool:
-        """Whether logs may change: the directory is online, and its mark says `running`."""
-        return self.running and self.failure is None
+    def is_stuck(self) -> bool:
+        return self._is_stuck
+
+    @is_stuck.setter
+    def is_stuck(self, is_stuck: bool) -> None:
+        if is_stuck != self._is_stuck:
+            self._is_stuck = is_stuck
+            self._resolve_health()
+
+    def use_free_space(self, free_space: FreeSpace) -> None:
+        self.free_space = free_space
+        free_space.on_change = self._resolve_health
+        self._resolve_health()
+
+    def add_log(self, log: DependentLog) -> None:
+        """Let `log` follow `appendable` from now on."""
+        with self.health_lock:
+            self._logs[log] = None
+            log.resolve_health()
+
+    def _resolve_health(self) -> None:
+        with self.health_lock:
+            self.is_unable = self.free_space.full or self._is_stuck
+            appendable = self._running and self.failure is None
+            if appendable != self.appendable:
+                # Other threads take an unusable log in an appendable directory for damaged.
+                self.appendable = False
+                for log in [*self._logs]:
+                    log.resolve_health()
+                self.appendable = appendable
 
     @property
     def offline(self) -> bool:
@@ -112,7 +165,9 @@ class LogDirectory:
     def fail(self, error: OSError) -> None:
         """Take the directory offline. Only the first error is kept."""
         if self.failure is None:
-            self.failure = str(error)
+            with self.health_lock:
+                self.failure = str(error)
+                self._resolve_health()
             _log.error("log directory %s is offline: %s", self.path, error)
 
     def check_not_hanging(self) -> None:

@@ -45,6 +45,7 @@ class FreeSpace:
         "free",
         "full",
         "left",
+        "on_change",
         "reserve",
     )
 
@@ -61,6 +62,8 @@ class FreeSpace:
         self.left = UNLIMITED
         """Bytes that may be appended before the next measurement; negative while full."""
         self.full = False
+        self.on_change: Callable[[], object] = lambda: None
+        """Called when `full` has changed."""
         self.reserve = reserve
         self.free = UNLIMITED
         """Free bytes at the last measurement."""
@@ -131,6 +134,7 @@ class FreeSpace:
         if full == self.full:
             return
         self.full = full
+        self.on_change()
         level = logging.WARNING if full else logging.INFO
         _log.log(
             level,

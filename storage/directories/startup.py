@@ -69,7 +69,7 @@ def take_directories(
                     clock=clock,
                 )
                 free_space.note(free_space.measure())
-                directory.free_space = free_space
+                directory.use_free_space(free_space)
             except OSError as error:
                 directory = LogDirectory(path, NIL_UUID, StopState.UNCLEAN)
                 directory.fail(error)

@@ -317,6 +317,8 @@ class DirectoryWriter:
     def __init__(self) -> None:
         self.is_running = False
         self.unwritten_bytes = 0
+        self.is_behind = False
+        self.is_overloaded = False
         # Each directory has its own part, so that a disk that hangs does not stop the others.
         share_bytes = budget.bytes_for(Use.UNWRITTEN) // budget.log_directories
         self._share_bytes = max(share_bytes, 2 * BEHIND_BYTES)
@@ -333,13 +335,12 @@ class DirectoryWriter:
         self._changes: _Rounds[Written]
         self._write_back: _WriteBack
 
-    @property
-    def is_behind(self) -> bool:
-        return self.unwritten_bytes > BEHIND_BYTES
-
-    @property
-    def is_overloaded(self) -> bool:
-        return self.unwritten_bytes > min(UNWRITTEN_BYTES_MAX, self._share_bytes)
+    def _resolve_backlog(self) -> None:
+        """Call this when `unwritten_bytes` changes above BEHIND_BYTES, or crosses it."""
+        self.is_behind = self.unwritten_bytes > BEHIND_BYTES
+        self.is_overloaded = self.unwritten_bytes > min(UNWRITTEN_BYTES_MAX, self._share_bytes)
+        if not self.is_behind:
+            self._progress.set()
 
     @property
     def stalled_ms(self) -> int:
@@ -396,6 +397,7 @@ class DirectoryWriter:
         finally:
             self.is_running = False
             self.unwritten_bytes = 0
+            self._resolve_backlog()
             crashed.cancel()
             for thread in threads:
                 thread.close()
@@ -404,6 +406,8 @@ class DirectoryWriter:
         """Run the queue of a log soon. `size` is the number of bytes that were just added."""
         if size:
             self.unwritten_bytes += size
+            if self.unwritten_bytes > BEHIND_BYTES:
+                self._resolve_backlog()
             self._counted[log] = counted = self._counted.get(log, 0) + size
             if counted <= BRIEF_BYTES_MAX and log in self._small.waiting:
                 self._small.add(log)
@@ -447,8 +451,8 @@ class DirectoryWriter:
                 self._repeated[log] = None
             elif len(writes):
                 self.submit(log)
-        if not self.is_behind:
-            self._progress.set()
+        if self.is_behind:
+            self._resolve_backlog()
 
 
 def _append_small(probe: Callable[[], object], logs: Sequence[Written]) -> None:

@@ -29,6 +29,8 @@ from storage.vfs import OpenMode, Vfs
 class Flushable(Protocol):
     """The part of a log that a flush needs."""
 
+    recovery_point: int
+
     @property
     def log_end_offset(self) -> int: ...
     @property
@@ -37,7 +39,7 @@ class Flushable(Protocol):
 
 
 class Durability:
-    """The durable points of one log."""
+    """The durable points of one log. The recovery point is a field of the log itself."""
 
     def __init__(
         self,
@@ -46,10 +48,8 @@ class Durability:
         key: LogKey,
         checkpoints: Checkpoints,
         recorder: Recorder,
-        recovery_point: int,
         index_point: int,
     ) -> None:
-        self.recovery_point = recovery_point
         self.index_point = index_point
         self.names_dirty = True  # the folder's entries have changed since the last sync
         # What the checkpoints hold, or will hold after the next commit.
@@ -98,7 +98,7 @@ class Durability:
             with self._point_lock:
                 if self._is_untruncated(truncations):
                     target = log_end_offset if everything else start
-                    self.recovery_point = max(self.recovery_point, target)
+                    log.recovery_point = max(log.recovery_point, target)
                     self.index_point = max(self.index_point, target if closing else start)
 
     def save_indexes(
@@ -119,7 +119,7 @@ class Durability:
             else:
                 self._sync_names()
             with self._point_lock:
-                if truncations == self._truncations and end_offset <= self.recovery_point:
+                if truncations == self._truncations and end_offset <= log.recovery_point:
                     self.index_point = max(self.index_point, end_offset)
 
     def _is_untruncated(self, truncations: int) -> bool:
@@ -142,7 +142,7 @@ class Durability:
                 raise
             raise IndexesNotSaved(error.errno, error.strerror, self._folder) from error
 
-    def lower(self, offset: int, *, is_truncating: bool = False) -> None:
+    def lower(self, log: Flushable, offset: int, *, is_truncating: bool = False) -> None:
         """Lower the points to `offset`. A flush that is under way does not raise them again.
 
         With `is_truncating`, no other flush raises them either, until the next call of `lower` ends
@@ -151,7 +151,7 @@ class Durability:
         with self._point_lock:
             self._truncations += 1
             self._is_truncating = is_truncating
-            self.recovery_point = min(self.recovery_point, offset)
+            log.recovery_point = min(log.recovery_point, offset)
             self.index_point = min(self.index_point, offset)
 
     def may_be_noted_above(self, offset: int) -> bool:
@@ -159,9 +159,11 @@ class Durability:
         noted = self.noted
         return noted is not None and max(noted.recovery_point, noted.log_start_offset) > offset
 
-    def note(self, log_start_offset: int, epochs: tuple[tuple[int, int], ...]) -> bool:
+    def note(
+        self, log: Flushable, log_start_offset: int, epochs: tuple[tuple[int, int], ...]
+    ) -> bool:
         """Note the points in the checkpoints. Returns whether anything has changed."""
-        checkpoint = LogCheckpoint(self.recovery_point, self.index_point, log_start_offset, epochs)
+        checkpoint = LogCheckpoint(log.recovery_point, self.index_point, log_start_offset, epochs)
         if checkpoint == self.noted:
             return False
         self.noted = checkpoint

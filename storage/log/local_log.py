@@ -44,7 +44,6 @@ from storage.damage.log_damage import LogDamage
 from storage.directories.directory import LogDirectory
 from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
 from storage.log.durability import Durability
-from storage.log.log_health import LogHealth
 from storage.log.readable_log import ReadableLog
 from storage.log.replay_limit import Replay
 from storage.log.skipped_offsets import load_skipped
@@ -79,26 +78,24 @@ class LocalLog(ReadableLog):
         checkpoints: Checkpoints,
         is_replicated: bool = False,
     ) -> None:
+        super().__init__(directory, f"{topic}-{partition}")
         self.topic = topic
         self.topic_id = topic_id
         self.partition = partition
-        self.directory = directory
         self.directory_id = directory.directory_id
         self.folder = folder
         self.config = config
-        self.on_change: Callable[[Any], object] = lambda _: None
-        """Receives this log, in any thread, when it may need a sync, a checkpoint or an unlink."""
+        self.high_watermarks: dict[Any, int] = {}
+        """Those that the checkpoints lack, by log. The open logs share one dictionary."""
         self.on_written: Callable[[bool], object] = lambda _: None
         """Called when the directory's writer has run the queue. The argument is True if the disk
         was full, so that the log has dropped its unwritten batches."""
         self.on_rewritten: Callable[[], object] = lambda: None
         """Called during any change but an append that gives a read another result."""
         self.key = LogKey(directory.directory_id, topic_id, partition)
-        self._name = f"{topic}-{partition}"
         self.clock = clock
         self.vfs = vfs
         self._checkpoints = checkpoints
-        self._health = LogHealth(directory, self._name)
         recovered = recover_log(
             vfs,
             folder,
@@ -113,21 +110,19 @@ class LocalLog(ReadableLog):
         self.recorder = recovered.recorder
         self.log_start_offset = manifest.start_offset
         self.log_end_offset = loaded.segments[-1].next_offset
+        self.written_end_offset = self.log_end_offset
+        """The files have all records below this offset. The thread that writes raises it."""
+        self.recovery_point = loaded.recovery_point
+        """Everything below is synced. Only `Durability` changes it."""
         self.writes = WriteQueue(
-            self.log_end_offset, on_names_changed=self._names_changed, fail=self._write_failed
+            self, on_names_changed=self._names_changed, fail=self._write_failed
         )
         self._segments = Segments(
             vfs, folder, loaded.segments, self.writes, directory.open_segments
         )
         self._segments.active.load_first_timestamp()  # the event loop must not read the disk for it
         self._durability = Durability(
-            vfs,
-            folder,
-            self.key,
-            checkpoints,
-            self.recorder,
-            loaded.recovery_point,
-            loaded.index_point,
+            vfs, folder, self.key, checkpoints, self.recorder, loaded.index_point
         )
         self.epochs = loaded.epochs
         self.producers = loaded.producers
@@ -174,11 +169,6 @@ class LocalLog(ReadableLog):
             # be given again: another crash must not find the old start and hide their records.
             self.note_checkpoint()
             checkpoints.commit()
-
-    @property
-    def recovery_point(self) -> int:
-        """Everything below is synced."""
-        return self._durability.recovery_point
 
     def configure(self, config: LogConfig) -> None:
         """Obey other settings from now on."""
@@ -238,11 +228,6 @@ class LocalLog(ReadableLog):
 
     # Writing
 
-    @property
-    def written_end_offset(self) -> int:
-        """The files have all records below this offset."""
-        return self.writes.written_end_offset
-
     def _write(self, data: Buffer, end_offset: int) -> None:
         """Queue whole batches for the active segment."""
         self.on_change(self)
@@ -255,7 +240,7 @@ class LocalLog(ReadableLog):
 
     def seal(self, segment: Segment) -> None:
         """Begin a new segment if `segment` is the active one."""
-        self._health.check_usable()
+        self.check_usable()
         if segment is self._segments.active:
             self._roll_empty(self.clock.timestamp_ms())
 
@@ -306,8 +291,8 @@ class LocalLog(ReadableLog):
         writes = self.writes
         writes.run()
         if (error := writes.refusal or writes.shortage) is not None:
-            self._health.disk_failed(error)
-        self._health.check_usable()
+            self._disk_failed(error)
+        self.check_usable()
 
     def note_written(self) -> None:
         """The queue has run. Drop the batches that the disk has refused, and notify
@@ -336,14 +321,14 @@ class LocalLog(ReadableLog):
         if (refusal := writes.refusal) is not None:
             self._drop_unwritten()
             writes.run()
-            self._health.disk_failed(refusal)
-        self._health.check_usable()
+            self._disk_failed(refusal)
+        self.check_usable()
 
     def _write_failed(self, error: OSError) -> None:
         """A change of the files broke off. Runs in any thread."""
-        self._health.stop(f"its files could not be changed: {error}")
+        self._stop(f"its files could not be changed: {error}")
         with contextlib.suppress(ProtocolError):
-            self._health.disk_failed(error)
+            self._disk_failed(error)
 
     # Truncating
 
@@ -381,10 +366,10 @@ class LocalLog(ReadableLog):
             self._segments.cut(segment, size, boundary, self._unlink_ms)
             segment.content = content
         except DecodeError as error:
-            self._health.read_failed(error)
+            self._read_failed(error)
         except OSError as error:
-            self._health.stop(f"a truncation failed: {error}")
-            self._health.disk_failed(error)
+            self._stop(f"a truncation failed: {error}")
+            self._disk_failed(error)
         self._truncated(boundary)
 
     def reset_to(self, offset: int, *, start_stays: bool = False) -> None:
@@ -394,7 +379,7 @@ class LocalLog(ReadableLog):
         appends a batch that reaches beyond it, and calls `advance_log_start`. If a crash comes in
         between, the next start finds an empty log and lowers its start to `offset`.
         """
-        self._health.check_usable()
+        self.check_usable()
         if self.written_end_offset < self.log_end_offset:
             self._finish_writes()
         self._snapshots.drop_above(-1)
@@ -416,7 +401,7 @@ class LocalLog(ReadableLog):
 
     def _finish_writes(self) -> None:
         """Wait for the queue before a truncation. A follower truncates only if it is empty."""
-        self._health.check_usable()
+        self.check_usable()
         if len(self.writes) or self.writes.refusal is not None:
             self.writes.run()
             self.note_written()
@@ -430,7 +415,7 @@ class LocalLog(ReadableLog):
         `durably`: in any case, not only when the checkpoints may hold a higher one. `start_stays`:
         see `reset_to`.
         """
-        self._durability.lower(offset, is_truncating=True)
+        self._durability.lower(self, offset, is_truncating=True)
         if not start_stays:
             self.log_start_offset = min(self.log_start_offset, offset)
         self._snapshots.drop_above(offset)
@@ -442,8 +427,8 @@ class LocalLog(ReadableLog):
         """The files end at `log_end_offset`: the rest follows."""
         self._names_changed()
         self.log_end_offset = log_end_offset  # before the points: a flush reads it first
-        self.writes.written_end_offset = log_end_offset
-        self._durability.lower(log_end_offset)
+        self.written_end_offset = log_end_offset
+        self._durability.lower(self, log_end_offset)
         self.log_start_offset = min(self.log_start_offset, log_end_offset)
         self.deleted_below = min(self.deleted_below, self.log_start_offset)
         if self.clean_offset > log_end_offset:
@@ -468,8 +453,8 @@ class LocalLog(ReadableLog):
                 if segment.next_offset <= self.recovery_point and start < segment.next_offset:
                     segment.drop_files()
         except (DecodeError, OSError) as error:
-            self._health.stop(f"its producers could not be read after a truncation: {error}")
-            self._health.read_failed(error)
+            self._stop(f"its producers could not be read after a truncation: {error}")
+            self._read_failed(error)
         self.damage.knows_producers &= not replayer.unreplayed
         self.damage.note_unreplayed(replayer.unreplayed)
 
@@ -530,19 +515,19 @@ class LocalLog(ReadableLog):
     def _flush(
         self, *, everything: bool, closing: bool = False, then: Callable[[], None] | None = None
     ) -> None:
-        self._health.check_usable()
+        self.check_usable()
         try:
             self._durability.flush(self, everything=everything, closing=closing)
             if then is not None:
                 then()
         except OSError as error:
             if isinstance(error, IndexesNotSaved) or error.errno in NO_DESCRIPTOR:
-                self._health.disk_failed(error)
-            if isinstance(error, FileNotFoundError) and self._health.fault is not None:
+                self._disk_failed(error)
+            if isinstance(error, FileNotFoundError) and self.fault is not None:
                 return  # deleted meanwhile
             # Also when the disk is full: the kernel may have dropped pages that it could not write.
             self.directory.fail(error)
-            self._health.disk_failed(error)
+            self._disk_failed(error)
         if everything:
             self.flushed_ms = self.clock.now_ms()
         self.on_change(self)
@@ -575,7 +560,7 @@ class LocalLog(ReadableLog):
 
     def note_checkpoint(self) -> None:
         """Hand the recovery point, the log's start and the epochs over to the checkpoints."""
-        if self._durability.note(self.log_start_offset, self.epochs.entries):
+        if self._durability.note(self, self.log_start_offset, self.epochs.entries):
             self._snapshots.drop_old(self.recovery_point, self._segments.base_offsets)
         deleted_below = min(self.deleted_below, self.log_start_offset)
         cached = self.recorder.cached(self.log_start_offset, deleted_below, self.standing)
@@ -585,7 +570,7 @@ class LocalLog(ReadableLog):
 
     def close(self) -> None:
         """Flush, note what a clean start needs, and accept no more appends. Blocks."""
-        if self._health.fault is None:
+        if self.fault is None:
             if self.log_start_offset and self.directory.has_manifests:
                 self.recorder.note_start(self.log_start_offset, self.deleted_below)
             self._flush(everything=True, closing=True)
@@ -595,7 +580,7 @@ class LocalLog(ReadableLog):
 
     def abandon(self, reason: str) -> None:
         """Refuse everything from now on; files in flight stay readable."""
-        self._health.stop(reason)
+        self._stop(reason)
         self.writes.stop()
         self.on_written = lambda _: None
         self.on_rewritten = lambda: None

@@ -1,10 +1,11 @@
 """The log of one partition: which batches it accepts, and which it removes or replaces.
 
-A log has three layers, and each uses only those below it:
+A log has four layers, and each uses only those below it:
 
     Log            the rules: appends, leader epochs, retention, compaction    here
     LocalLog       the files: writes, truncations, syncs, and their order      local_log.py
     ReadableLog    reads                                                       readable_log.py
+    LogHealth      whether it can be used                                      log_health.py
 
 Only these classes change a log's segments, offsets, epochs and producers. The exceptions concern
 damage: examining.py, replaying.py and repair.py. All methods of `Log` but `open_cleaned` run on the
@@ -127,7 +128,7 @@ class Log(LocalLog):
         apply. Errors: those of `validate_batch`, of `ProducerState.check`, of `apply_rules`, and
         KAFKA_STORAGE_ERROR. `prepared`: the batch is validated, and the rules are applied.
         """
-        self._health.check_usable()
+        self.check_usable()
         config = self.config
         header = prepared.header if prepared else validate_batch(batch, config, internal=internal)
         marker: Marker | None = None
@@ -179,7 +180,7 @@ class Log(LocalLog):
         OFFSET_OUT_OF_RANGE: a batch that begins below the log end or the batch before it.
         CORRUPT_MESSAGE: a torn batch, a wrong CRC, or a leader epoch that falls.
         """
-        self._health.check_usable()
+        self.check_usable()
         # An epoch of ours that got no records is not in the leader's log.
         self.epochs.truncate_to(self.log_end_offset)
         start_offset, deleted_below = self.log_start_offset, self.deleted_below
@@ -206,7 +207,7 @@ class Log(LocalLog):
     @no_pauses
     def append_placeholder(self, end_offset: int, leader_epoch: int) -> None:
         """Cover the offsets up to `end_offset`, which are damaged at the leader, as damaged."""
-        self._health.check_usable()
+        self.check_usable()
         offset, timestamp_ms = self.log_end_offset, self.clock.timestamp_ms()
         self.epochs.truncate_to(offset)
         newest = self.epochs.latest()
@@ -335,7 +336,7 @@ class Log(LocalLog):
             try:
                 free_space.look_again(size)
             except OSError as error:
-                self._health.disk_failed(error)
+                self._disk_failed(error)
 
     def _note(
         self,
@@ -370,6 +371,10 @@ class Log(LocalLog):
             and snapshots.maybe_take(self.producers, next_offset)
         ):
             snapshots.drop_old(self.recovery_point, segments.base_offsets)
+
+    def note_high_watermark(self, offset: int) -> None:
+        """Retention and compaction obey it at once, and the next checkpoint saves it."""
+        self.high_watermarks[self] = offset
 
     # Retention
 
@@ -418,7 +423,7 @@ class Log(LocalLog):
         `segment.ms` counts from the arrival of the first batch, if this process saw it. Otherwise
         a producer of old timestamps would get a new segment with each call.
         """
-        self._health.check_usable()
+        self.check_usable()
         active, timestamp_ms = self._segments.active, self.clock.timestamp_ms()
         times = self.time_of(active, active.first_timestamp), active.created_ms, active.modified_ms
         first_ms = min((one for one in times if one is not None), default=timestamp_ms)
@@ -437,7 +442,7 @@ class Log(LocalLog):
 
         Never anything at or above `high_watermark`: it may not be in the cluster for good.
         """
-        self._health.check_usable()
+        self.check_usable()
         ages = [
             SegmentAge(one.size, one.next_offset, self._newest_ms(one)) for one in self.segments
         ]
@@ -513,7 +518,7 @@ class Log(LocalLog):
             cleaned.adopt_or_rebuild_indexes(self.config.index_interval_bytes)
             cleaned.note_renamed()
         except (DecodeError, OSError) as error:
-            self._health.read_failed(error)
+            self._read_failed(error)
         return cleaned
 
     def replace_segments(self, sources: Sequence[Segment], cleaned: Segment) -> bool:
@@ -523,7 +528,7 @@ class Log(LocalLog):
         False, and nothing is changed: they are not a run of sealed segments of this log any more.
         KAFKA_STORAGE_ERROR: the disk; the next start then completes it.
         """
-        self._health.check_usable()
+        self.check_usable()
         begin = partial(self.recorder.begin_swap, cleaned.entry)
         finish = partial(self.recorder.finish_swap, cleaned.base_offset)
         if not self._segments.replace(sources, cleaned, self._unlink_ms, begin, finish):
@@ -538,7 +543,7 @@ class Log(LocalLog):
 
     def replace_file(self, segment: Segment, copy: Segment) -> None:
         """See `Segments.replace_file`."""
-        self._health.check_usable()
+        self.check_usable()
         begin = partial(self.recorder.begin_swap, copy.entry, is_one_file=True)
         finish = partial(self.recorder.finish_swap, copy.base_offset)
         self._segments.replace_file(segment, copy, begin, finish)
@@ -559,7 +564,7 @@ class Log(LocalLog):
             self.epochs.assign(leader_epoch, start_offset)
         self.producers = log.producers
         self._durability.sync_also = log.directory.path
-        self._durability.lower(log.recovery_point)
+        self._durability.lower(self, log.recovery_point)
         # A manifest from before the move must not count as the newer one.
         if generation := log.recorder.manifest.generation:
             self.record(lambda own: replace(own, generation=max(own.generation, generation)))

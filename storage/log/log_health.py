@@ -14,8 +14,10 @@ Clients receive all of them as KAFKA_STORAGE_ERROR.
 from __future__ import annotations
 
 import logging
-from typing import NoReturn
+from collections.abc import Callable
+from typing import Any, NoReturn
 
+from ottla.core import checked
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from storage.directories.directory import LogDirectory
 from storage.errors import DISK_FULL, LogDamaged, is_shortage
@@ -24,28 +26,44 @@ _log = logging.getLogger(__name__)
 
 
 class LogHealth:
-    """The health of one log. `name` is TOPIC-PARTITION and appears in error messages."""
+    """The lowest layer of a log. `name` is TOPIC-PARTITION and appears in error messages.
 
-    __slots__ = ("_directory", "_name", "damaged", "fault")
+    Any thread may report a fault. The directory's `health_lock` guards `fault` and `usable`.
+    """
 
     def __init__(self, directory: LogDirectory, name: str) -> None:
-        self._directory = directory
+        self.directory = directory
         self._name = name
+        self.on_change: Callable[[Any], object] = lambda _: None
+        """Receives this log, in any thread, after a change that housekeeping has to look at."""
         self.fault: str | None = None
         """Why the log rejects all requests, even if its directory works; None if it does not."""
         self.damaged = False
         """Whether `fault` means that the log's data is damaged."""
-
-    @property
-    def usable(self) -> bool:
+        self.usable = False
         """Whether the log accepts appends. A full disk does not count as a fault here."""
-        return self.fault is None and self._directory.appendable
+        directory.add_log(self)
+
+    def resolve_health(self) -> None:
+        """Compute `usable` after a change of the log or its directory, with the lock held."""
+        self.usable = self._is_healthy()
+        self.on_change(self)
+
+    def _is_healthy(self) -> bool:
+        return self.fault is None and self.directory.running and not self.directory.offline
+
+    def _compare_health(self) -> None:
+        """For the checked mode."""
+        with self.directory.health_lock:
+            checked.compare(self._name, self.usable, self._is_healthy())
 
     def check_usable(self) -> None:
         """Raise KAFKA_STORAGE_ERROR if the log accepts no changes."""
-        if self.fault is None and self._directory.appendable:
+        if checked.is_on:
+            self._compare_health()
+        if self.usable:
             return
-        self._directory.check_online()
+        self.directory.check_online()
         raise ProtocolError(
             ErrorCode.KAFKA_STORAGE_ERROR,
             f"{self._name}: {self.fault or 'its directory is not marked as running'}",
@@ -53,32 +71,34 @@ class LogHealth:
 
     def check_readable(self) -> None:
         """Raise KAFKA_STORAGE_ERROR if the log cannot be read."""
-        if self.fault is not None or self._directory.failure is not None:
+        if self.fault is not None or self.directory.failure is not None:
             self.check_usable()
 
-    def stop(self, reason: str) -> None:
+    def _stop(self, reason: str) -> None:
         """Reject all further requests. Only the first reason is kept."""
-        self.fault = self.fault or reason
+        with self.directory.health_lock:
+            self.fault = self.fault or reason
+            self.resolve_health()
 
-    def disk_failed(self, error: OSError) -> NoReturn:
+    def _disk_failed(self, error: OSError) -> NoReturn:
         """Raise the error that the caller of the log receives after a disk error."""
         if error.errno in DISK_FULL:
-            raise self._directory.free_space.refused() from error
+            raise self.directory.free_space.refused() from error
         # Work that is under way may still open a file of a log that was set aside or deleted.
         has_left = self.fault is not None and isinstance(error, FileNotFoundError)
         if not (has_left or is_shortage(error)):
-            self._directory.fail(error)
+            self.directory.fail(error)
         raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, f"{self._name}: {error}") from error
 
-    def read_failed(self, error: DecodeError | OSError) -> NoReturn:
+    def _read_failed(self, error: DecodeError | OSError) -> NoReturn:
         """Raise the error that the caller receives after a failed read.
 
-        An OSError is handled as in `disk_failed`. A DecodeError means that the data is damaged, and
-        that the replica must be copied from its leader again.
+        An OSError is handled as in `_disk_failed`. A DecodeError means that the data is damaged,
+        and that the replica must be copied from its leader again.
         """
         if isinstance(error, OSError):
-            self.disk_failed(error)
-        self.fault = f"it is damaged: {error}"
+            self._disk_failed(error)
         self.damaged = True
+        self._stop(f"it is damaged: {error}")
         _log.error("log %s is offline: %s", self._name, error)
         raise LogDamaged(f"{self._name}: {error}") from error

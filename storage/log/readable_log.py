@@ -13,7 +13,6 @@ from typing import NoReturn, TypeVar, TypeVarTuple
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from storage.damage.log_damage import LogDamage
-from storage.directories.directory import LogDirectory
 from storage.errors import DamagedBatch
 from storage.log.log_health import LogHealth
 from storage.segments import search
@@ -28,16 +27,13 @@ T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
 
-class ReadableLog:
+class ReadableLog(LogHealth):
     """Reads the state below, which `LocalLog` loads and changes."""
 
     log_start_offset: int
     log_end_offset: int
-    directory: LogDirectory
     epochs: LeaderEpochCache
     damage: LogDamage
-    _name: str
-    _health: LogHealth
     _segments: Segments
     # Two recent times, each with the log end at that time, for `LogSlice.is_fresh`.
     _appends: tuple[int, int]
@@ -75,7 +71,7 @@ class ReadableLog:
         OFFSET_OUT_OF_RANGE: outside [log_start_offset, log_end_offset].
         NotRepaired: `offset` is damaged. A slice ends before a damaged range.
         """
-        self._health.check_readable()
+        self.check_readable()
         log_end_offset = self.log_end_offset
         if not self.log_start_offset <= offset <= log_end_offset:
             raise ProtocolError(
@@ -115,7 +111,7 @@ class ReadableLog:
             self.damage.suspect_look_up(suspicion.offset)
             raise self.damage.error(suspicion) from None
         except (DecodeError, OSError) as error:
-            self._health.read_failed(error)
+            self._read_failed(error)
 
     def holds_more_than(self, found: LogSlice, bytes_max: int) -> bool:
         """Whether more than `bytes_max` lie between the start of a slice and the log's end."""
@@ -128,7 +124,7 @@ class ReadableLog:
 
         None when there is none in [`start_offset`, `end_offset`).
         """
-        self._health.check_readable()
+        self.check_readable()
         self.directory.open_segments.trim()
         find = partial(self._segments.find_timestamp, is_exact=self.damage.wait_ms > 0)
         start_offset = max(start_offset, self.log_start_offset)
@@ -139,13 +135,13 @@ class ReadableLog:
 
         None when no record below `end_offset` (exclusive) has one.
         """
-        self._health.check_readable()
+        self.check_readable()
         find = partial(self._segments.find_max_timestamp, is_exact=self.damage.wait_ms > 0)
         return self._look_up(find, self.log_start_offset, end_offset)
 
     def aborted_transactions(self, offset: int, end_offset: int) -> list[AbortedTransaction]:
         """Those that have records in [offset, end_offset), for readers of committed records."""
-        self._health.check_readable()
+        self.check_readable()
         self.damage.check_certain(end_offset)
         try:
             return search.find_aborted(self._segments.with_aborts(offset), offset, end_offset)
@@ -158,23 +154,9 @@ class ReadableLog:
             self.damage.rebuild_transactions(unchecked)
             raise self.damage.error(error) from None
         except OSError as error:
-            self._health.disk_failed(error)
+            self._disk_failed(error)
 
     # Health
-
-    @property
-    def usable(self) -> bool:
-        """Whether the log accepts appends. A full disk does not count."""
-        return self._health.usable
-
-    @property
-    def damaged(self) -> bool:
-        """Whether the log is offline because its data is not what it was."""
-        return self._health.damaged
-
-    def check_readable(self) -> None:
-        """KAFKA_STORAGE_ERROR if the log is offline."""
-        self._health.check_readable()
 
     def fail_damaged(self, error: DecodeError) -> None:
         """Take the log offline, unless the error names the offsets that are wrong."""
@@ -182,10 +164,10 @@ class ReadableLog:
             self.damage.suspect_look_up(error.offset)
         elif not isinstance(error, KnownDamage):
             with contextlib.suppress(ProtocolError):
-                self._health.read_failed(error)
+                self._read_failed(error)
 
     def fail_reading(self, error: OSError) -> NoReturn:
         """The disk did not return what a slice holds: NotRepaired or KAFKA_STORAGE_ERROR."""
         if isinstance(error, DamagedBatch):
             raise self.damage.error(error) from error
-        self._health.disk_failed(error)
+        self._disk_failed(error)

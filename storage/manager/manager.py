@@ -401,10 +401,11 @@ class LogManager:
             log.directory, log.topic, log.partition, names.DELETE_ENDING
         )
         key = (log.topic_id, log.partition)
-        self._logs.note_high_watermark(key, self.high_watermark(log))
+        high_watermark = self.high_watermark(log)
         log.abandon("it was moved to another directory")
         self.checkpoints.forget(log.key)
         self._logs.put(key, self.moving.copies.pop(key))
+        copy.note_high_watermark(high_watermark)
         return retired
 
     def retire(self, path: str, config: LogConfig) -> None:
@@ -488,8 +489,9 @@ class LogManager:
         self._logs.hold = hold
 
     def note_high_watermark(self, topic_id: Uuid, partition: int, value: int) -> None:
-        """Remember a high watermark; it is written with the next checkpoint."""
-        self._logs.note_high_watermark((topic_id, partition), value)
+        """See `Log.note_high_watermark`. A log that is not open is ignored."""
+        if (log := self._logs.get((topic_id, partition))) is not None:
+            log.note_high_watermark(value)
 
     # Stopping
 

@@ -14,6 +14,7 @@ import os
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from operator import attrgetter
 from threading import Condition, Lock
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
 
 PartitionKey: TypeAlias = tuple[Uuid, int]
 
+_KEY = attrgetter("key")
+
 
 class OpenLogs:
     """The open logs. This also holds which logs changed, and which high watermarks moved."""
@@ -39,7 +42,7 @@ class OpenLogs:
         self._opened = Condition(self._lock)
         self._logs: dict[PartitionKey, Log] = {}
         self._opening: set[PartitionKey] = set()
-        self._high_watermarks: dict[PartitionKey, int] = {}
+        self._high_watermarks: dict[Log, int] = {}
         self._counts: Counter[LogDirectory] = Counter()
         self._changed: dict[Log, None] = {}
         # Every append calls this. It is one dictionary operation, so it needs no lock.
@@ -90,33 +93,31 @@ class OpenLogs:
     def put(self, key: PartitionKey, log: Log) -> None:
         """Add a log, or replace the log with this key."""
         with self._lock:
-            self._uncount(key)
+            self._detach(key)
             self._logs[key] = log
             self._counts[log.directory] += 1
         log.on_change = self._note_change
+        log.high_watermarks = self._high_watermarks
         self._note_change(log)
 
     def remove(self, key: PartitionKey) -> Log | None:
         """Remove a log and its high watermark. Returns the log."""
         with self._lock:
-            self._high_watermarks.pop(key, None)
-            self._uncount(key)
+            self._detach(key)
             return self._logs.pop(key, None)
 
-    def _uncount(self, key: PartitionKey) -> None:
+    def _detach(self, key: PartitionKey) -> None:
         if (log := self._logs.get(key)) is not None:
             self._counts[log.directory] -= 1
-
-    def note_high_watermark(self, key: PartitionKey, value: int) -> None:
-        with self._lock:
-            self._high_watermarks[key] = value
+            log.high_watermarks = {}
+            self._high_watermarks.pop(log, None)
 
     def high_watermark(self, log: Log) -> int:
         """Return the newest known high watermark of a log, limited to the log's offsets.
 
         If it is lost, this returns the log start offset.
         """
-        stored = self._high_watermarks.get((log.topic_id, log.partition))
+        stored = self._high_watermarks.get(log)
         if stored is None:
             stored = self._checkpoints.high_watermark(log.key)
         if stored is None:
@@ -126,11 +127,11 @@ class OpenLogs:
     def checkpoint_high_watermarks(self) -> None:
         """Note the high watermarks that moved in the checkpoints."""
         with self._lock:
-            moved, self._high_watermarks = self._high_watermarks, {}
-        for key, value in moved.items():
-            log = self._logs.get(key)
-            if log is not None:
-                self._checkpoints.note_high_watermark(log.key, value)
+            moved = self._high_watermarks.copy()
+            self._checkpoints.note_high_watermarks(
+                zip(map(_KEY, moved), moved.values(), strict=True)
+            )
+            self._high_watermarks.clear()
 
 
 class RetiredFolders:

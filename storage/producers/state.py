@@ -91,7 +91,7 @@ class Producer:
 class ProducerState:
     """The producers of one log. `check` only decides; `update` and `end_transaction` mutate."""
 
-    __slots__ = ("_changed", "_decided", "_derived", "_open", "_producers")
+    __slots__ = ("_changed", "_decided", "_derived", "_open", "_producers", "has_transactions")
 
     def __init__(self) -> None:
         self._producers: dict[int, Producer] = {}
@@ -101,6 +101,8 @@ class ProducerState:
         # Both offsets ascend.
         self._decided: deque[tuple[int, int]] = deque()
         self._changed: dict[int, Producer] | None = None  # during `encode_in_steps`
+        self.has_transactions = False
+        """If False, no transaction is open or undecided."""
 
     def __len__(self) -> int:
         return len(self._producers)
@@ -230,6 +232,7 @@ class ProducerState:
         if header.is_transactional and producer.transaction_first_offset is None:
             producer.transaction_first_offset = header.base_offset
             self._open[header.producer_id] = header.base_offset
+            self.has_transactions = True
         if header.producer_id >= MIRRORED_ID_MIN:
             self._note_derived(header.producer_id)
 
@@ -297,6 +300,8 @@ class ProducerState:
         `high_watermark` (SAFETY.md, rule 7). The high watermark of an open log never moves back, so
         transactions whose markers are below it are forgotten.
         """
+        if not self.has_transactions:
+            return None
         if decided := self._decided:
             self.forget_decided(high_watermark)
         oldest = self.first_open_offset()
@@ -309,6 +314,7 @@ class ProducerState:
         decided = self._decided
         while decided and decided[0][1] < high_watermark:
             decided.popleft()
+        self.has_transactions = bool(decided or self._open)
 
     def expire(self, now_seen_ms: int, expiration_ms: int) -> int:
         """Forget producers that were not seen for `expiration_ms`. Returns how many.
@@ -399,6 +405,7 @@ class ProducerState:
             position += _DECIDED.size
         if position != len(data):
             raise DecodeError("bytes are left over after a producer snapshot")
+        state.has_transactions = bool(state._decided or state._open)
         return state
 
     def summary(self) -> dict[int, tuple[object, ...]]:

@@ -21,7 +21,8 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final, TypeAlias
+from types import SimpleNamespace
+from typing import Final, Protocol, TypeAlias
 
 from ottla.core.operating_system import write_back
 from storage.errors import DISK_FULL, is_shortage
@@ -177,12 +178,19 @@ _Append: TypeAlias = tuple[QueuedFile, Buffer, int]
 """The file, whole batches, and the offset after them."""
 
 
+class Progress(Protocol):
+    """The field of a log that its queue raises after each write."""
+
+    written_end_offset: int
+
+
 class WriteQueue:
     """The event loop adds steps. `run` blocks, and may be called in any thread."""
 
     __slots__ = (
         "_is_skipping",
         "_lock",
+        "_log",
         "_steps",
         "appended_bytes",
         "done_bytes",
@@ -192,18 +200,16 @@ class WriteQueue:
         "on_names_changed",
         "refusal",
         "shortage",
-        "written_end_offset",
     )
 
     def __init__(
         self,
-        written_end_offset: int,
+        log: Progress,
         *,
         on_names_changed: Callable[[], object],
         fail: Callable[[OSError], object],
     ) -> None:
-        self.written_end_offset = written_end_offset
-        """The files have all records below this offset."""
+        self._log = log
         self.appended_bytes = 0
         self.done_bytes = 0
         """The part of `appended_bytes` that is written or skipped."""
@@ -270,6 +276,7 @@ class WriteQueue:
     def stop(self) -> None:
         """Skip all steps from now on, and drop the references to the log."""
         self.is_stopped, self.last_file = True, None
+        self._log = SimpleNamespace()
         self.on_names_changed, self.fail = lambda: None, lambda _: None
 
     def run(self, bytes_max: int | None = None) -> None:
@@ -340,7 +347,7 @@ class WriteQueue:
                 for _ in range(count):
                     queued.unwritten.popleft()
                 self.last_file = queued
-                self.written_end_offset = end_offset
+                self._log.written_end_offset = end_offset
         self.done_bytes += size
         return count
 

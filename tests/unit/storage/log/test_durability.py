@@ -21,6 +21,7 @@ class FakeLog:
 
     def __init__(self, vfs: MemoryVfs) -> None:
         self.log_end_offset = 10
+        self.recovery_point = 0
         self.listed = [
             Segment.create(vfs, "/d/t-0", 0, created_ms=0),
             Segment.create(vfs, "/d/t-0", 4, created_ms=0),
@@ -51,38 +52,38 @@ def made() -> tuple[Durability, FakeLog, MemoryVfs, Checkpoints]:
         markers=None,
         may_import=lambda: True,
     )
-    durability = Durability(vfs, "/d/t-0", KEY, checkpoints, recorder, 0, 0)
+    durability = Durability(vfs, "/d/t-0", KEY, checkpoints, recorder, 0)
     return durability, FakeLog(vfs), vfs, checkpoints
 
 
 def test_the_points_after_each_kind_of_flush() -> None:
     durability, log, _, _ = made()
     durability.flush(log, everything=False)
-    assert (durability.recovery_point, durability.index_point) == (4, 4)
+    assert (log.recovery_point, durability.index_point) == (4, 4)
     log.log_end_offset = 10
     durability.flush(log, everything=True)
-    assert (durability.recovery_point, durability.index_point) == (10, 4)
+    assert (log.recovery_point, durability.index_point) == (10, 4)
     log.log_end_offset = 12
     durability.flush(log, everything=True, closing=True)
-    assert (durability.recovery_point, durability.index_point) == (12, 12)
+    assert (log.recovery_point, durability.index_point) == (12, 12)
 
 
 def test_the_end_is_read_before_the_segments() -> None:
     durability, log, _, _ = made()
     durability.flush(log, everything=True)
-    assert durability.recovery_point == 10
+    assert log.recovery_point == 10
 
 
 def test_a_flush_during_a_truncation_keeps_the_points_down() -> None:
     durability, log, _, _ = made()
     durability.flush(log, everything=True)
-    durability.lower(3, is_truncating=True)
+    durability.lower(log, 3, is_truncating=True)
     durability.flush(log, everything=True)
-    assert (durability.recovery_point, durability.index_point) == (3, 3)
-    durability.lower(3)
+    assert (log.recovery_point, durability.index_point) == (3, 3)
+    durability.lower(log, 3)
     log.log_end_offset = 10
     durability.flush(log, everything=True)
-    assert durability.recovery_point == 10
+    assert log.recovery_point == 10
 
 
 def test_a_truncation_during_a_flush_keeps_the_points_down() -> None:
@@ -100,20 +101,20 @@ def test_a_truncation_during_a_flush_keeps_the_points_down() -> None:
     thread = threading.Thread(target=lambda: durability.flush(log, everything=True))
     thread.start()
     assert inside.wait(SECONDS_MAX)
-    durability.lower(3)
+    durability.lower(log, 3)
     go_on.set()
     thread.join()
-    assert (durability.recovery_point, durability.index_point) == (3, 3)
+    assert (log.recovery_point, durability.index_point) == (3, 3)
 
 
 def test_noting() -> None:
     durability, log, _, checkpoints = made()
     assert durability.noted is None
     assert not durability.may_be_noted_above(0)
-    assert durability.note(0, ())
-    assert not durability.note(0, ())
+    assert durability.note(log, 0, ())
+    assert not durability.note(log, 0, ())
     durability.flush(log, everything=True)
-    assert durability.note(2, ((1, 0),))
+    assert durability.note(log, 2, ((1, 0),))
     found = checkpoints.log(KEY)
     assert found is not None
     assert (found.recovery_point, found.index_point, found.log_start_offset) == (10, 4, 2)
