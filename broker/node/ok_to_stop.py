@@ -6,6 +6,8 @@
 `warnings` are obstacles against which waiting does not help. `replicas` is the number of replicas
 that this broker should have; null on a controller, and while the metadata may be outdated. The
 route needs no credentials, so it names no topic, and does its work at most twice a second.
+
+The brokers of a machine stop together, so a hook asks each, and none counts on the others.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from typing import Final
 from broker.http.readiness import Readiness, json_response
 from broker.http.routes import HttpRequest, HttpResponse
 from controller.state import ClusterState
+from ottla.core.machines import machine_of_node
 from ottla.core.ok_to_stop import Obstacle, PartitionState, VoterState, obstacles_to_stop
 
 PAUSE_SECONDS: Final = 0.5
@@ -52,11 +55,13 @@ class OkToStop:
         state = None if self.metadata is None else self.metadata()
         partitions = [] if state is None else await self._partitions(state)
         serves_clients = self.metadata is not None and self._readiness.stage is None
+        hosts = {} if state is None else {b: one.internal_host for b, one in state.brokers.items()}
         obstacles = obstacles_to_stop(
             self._node_id,
             partitions=partitions if serves_clients else (),
             live_brokers=() if state is None else {*filter(state.is_active, state.brokers)},
             voters=None if serves_clients and state is None else voters,
+            machine=machine_of_node(self._node_id, hosts),
         )
         facts = {
             "replicas": None if state is None else len(partitions),

@@ -45,7 +45,8 @@ def ok_to_stop(
 ) -> None:
     """Check that the stop of a node would block no write and keep the quorum. Stops nothing.
 
-    The exit code is 0 if the node may stop. It is 1 if it may not, or if that is not known.
+    The exit code is 0 if the node may stop. It is 1 if it may not, or if that is not known. If the
+    node's machine runs several brokers with --brokers, the check covers the stop of all of them.
 
     Example:
 

@@ -6,6 +6,7 @@ from ottla.client.admin import Admin
 from ottla.client.model import QuorumDescription
 from ottla.client.survey import MIN_ISR, hosts_other_topics, topic_settings
 from ottla.core.errors import OttlaError
+from ottla.core.machines import machine_of_node
 from ottla.core.ok_to_stop import Obstacle, PartitionState, VoterState, obstacles_to_stop
 
 _HIDDEN = Obstacle(
@@ -15,7 +16,10 @@ _HIDDEN = Obstacle(
 
 
 def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
-    """The present reasons against a stop of a node. OttlaError if they cannot be determined."""
+    """The present reasons against a stop of a node, with all brokers of its machine.
+
+    OttlaError if they cannot be determined.
+    """
     voters = _voters(admin.describe_quorum())
     brokers = admin.describe_cluster(include_fenced=True).brokers
     nodes = {one.broker_id for one in brokers} | {one.node_id for one in voters}
@@ -23,11 +27,12 @@ def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
         listed = ", ".join(map(str, sorted(nodes)))
         raise OttlaError(f"the cluster has no node {node_id}; its nodes are {listed}")
     live = {one.broker_id for one in brokers if not one.fenced}
+    machine = machine_of_node(node_id, {one.broker_id: one.host for one in brokers})
     topics = admin.list_topics(internal=True)
-    hosted = [one for one in topics if any(node_id in p.replicas for p in one.partitions)]
+    hosted = [one for one in topics if any(machine & {*p.replicas} for p in one.partitions)]
     settings = topic_settings(admin, [one.name for one in hosted], [MIN_ISR])
     adding = {(one.topic, one.index): one.adding for one in admin.list_reassignments()}
-    partitions = (
+    partitions = [
         PartitionState(
             topic=topic.name,
             index=one.index,
@@ -41,14 +46,18 @@ def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
         for topic in hosted
         if topic.name in settings
         for one in topic.partitions
-    )
-    obstacles = obstacles_to_stop(node_id, partitions=partitions, live_brokers=live, voters=voters)
-    if node_id in live and (
-        len(settings) < len(hosted)
-        or hosts_other_topics(admin, node_id, {one.name for one in topics})
-    ):
-        obstacles.append(_HIDDEN)
-    return obstacles
+    ]
+    obstacles = []
+    for member in sorted(machine):
+        obstacles += obstacles_to_stop(
+            member, partitions=partitions, live_brokers=live, voters=voters, machine=machine
+        )
+        if member in live and (
+            len(settings) < len(hosted)
+            or hosts_other_topics(admin, member, {one.name for one in topics})
+        ):
+            obstacles.append(_HIDDEN)
+    return [*dict.fromkeys(obstacles)]
 
 
 def _voters(quorum: QuorumDescription) -> list[VoterState]:

@@ -66,16 +66,18 @@ def obstacles_to_stop(
     partitions: Iterable[PartitionState],
     live_brokers: Collection[int],
     voters: Sequence[VoterState] | None,
+    machine: Collection[int] = (),
 ) -> list[Obstacle]:
     """The reasons against a stop of this node. Empty if it may stop.
 
     `live_brokers` are neither fenced nor stopping. `voters` is None if no controller is active.
+    The brokers of `machine` stop together with the node, so their replicas cannot replace its own.
     """
     if voters is None:
         return [Obstacle("no controller is active, so no leader can move; start the controllers")]
     names: dict[tuple[str, bool], list[str]] = {}
     for partition in partitions:
-        if (found := _of_partition(node_id, partition, live_brokers)) is not None:
+        if (found := _of_partition(node_id, partition, live_brokers, machine)) is not None:
             names.setdefault(found, []).append(f"{partition.topic}-{partition.index}")
     obstacles = [*_of_quorum(node_id, voters)]
     for (reason, is_permanent), listed in names.items():
@@ -85,7 +87,7 @@ def obstacles_to_stop(
 
 
 def _of_partition(
-    node_id: int, partition: PartitionState, live: Collection[int]
+    node_id: int, partition: PartitionState, live: Collection[int], machine: Collection[int]
 ) -> tuple[str, bool] | None:
     """The reason, and whether it is permanent."""
     if node_id not in partition.replicas:
@@ -93,7 +95,7 @@ def _of_partition(
     if partition.leader_id is None:
         return _without_leader(node_id, partition, live)
     factor = len(partition.replicas) - len(partition.adding_replicas)
-    others = {*partition.replicas} - {node_id}
+    others = {*partition.replicas} - {node_id, *machine}
     in_sync = {one for one in others if one in partition.isr and one in live}
     if len(in_sync) >= min(partition.min_insync_replicas, factor):
         return None
@@ -104,6 +106,11 @@ def _of_partition(
     if missing := others - in_sync:
         effect = "writes would be blocked" if in_sync else "no in-sync replica would remain"
         return f"{effect}; wait until broker {_either(missing)} is in sync", False
+    if len(partition.replicas) - len(others) > 1:
+        reason = "several replicas are on this machine"
+        if {*live} - {*partition.replicas, *machine}:
+            return f"{reason}; spread them with 'ottla reassign rebalance'", False
+        return f"{reason}; add a machine", True
     if not others:
         return _only_replica(node_id)
     return "min.insync.replicas requires every replica; lower it, or add a replica", True

@@ -2,6 +2,7 @@
 
 import pytest
 
+from ottla.core.machines import machine_of_node
 from ottla.core.ok_to_stop import PartitionState, VoterState, obstacles_to_stop
 
 
@@ -90,3 +91,29 @@ def test_a_quorum_below_three_can_never_spare_a_voter(count):
 
 def test_no_node_may_stop_without_an_active_controller():
     assert obstacles_to_stop(1, partitions=(), live_brokers=(1,), voters=None)
+
+
+def test_only_the_further_brokers_of_a_node_stop_with_it():
+    hosts = {1: "a", 1001: "a", 2: "a", 2001: "b"}
+    assert machine_of_node(1, hosts) == machine_of_node(1001, hosts) == {1, 1001}
+    assert machine_of_node(3001, hosts) == {3001}
+
+
+@pytest.mark.parametrize(
+    ("state", "live", "expected"),
+    [
+        (partition((1, 2, 3), (1, 2, 3)), (2, 3), None),
+        (partition((1, 1001, 2), (1, 1001, 2), minimum=1), (2, 3), None),
+        (partition((1, 1001, 2), (1, 1001, 2)), (2, 3), ("reassign rebalance", False)),
+        (partition((1, 1001, 2), (1, 1001, 2)), (2,), ("add a machine", True)),
+        (partition((1, 1001, 2), (1, 1001), minimum=1), (2,), ("no in-sync replica", False)),
+    ],
+)
+def test_a_replica_on_the_same_machine_does_not_count(state, live, expected):
+    found = obstacles_to_stop(
+        1, partitions=[state], live_brokers=(1, 1001, *live), voters=(), machine=(1, 1001)
+    )
+    assert len(found) == (expected is not None)
+    for one in found:
+        assert expected[0] in one.reason
+        assert one.is_permanent == expected[1]
