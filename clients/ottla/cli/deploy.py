@@ -1,4 +1,4 @@
-"""`ottla deploy init | install | add | replace | remove | update | uninstall`."""
+"""`ottla deploy init | install | add | resize | replace | remove | update | uninstall`."""
 
 from __future__ import annotations
 
@@ -22,9 +22,16 @@ from ottla.core.identifiers import random_uuid, uuid_text
 from ottla.core.operating_system import require_posix
 from ottla.core.units import parse_duration_ms
 from ottla.tools.deploy.checks import Check
-from ottla.tools.deploy.plan import Machine, Plan, archive_folder, parse_host
+from ottla.tools.deploy.plan import (
+    BROKERS_MAX,
+    Machine,
+    Plan,
+    archive_folder,
+    brokers_for_cores,
+    parse_host,
+)
 from ottla.tools.local.archive import URL_SETTING
-from ottla.tools.local.plan import RAFT_PORT_DISTANCE
+from ottla.tools.local.plan import HTTP_PORT_DISTANCE, INTERNAL_PORT_DISTANCE, RAFT_PORT_DISTANCE
 
 if TYPE_CHECKING:
     from ottla.tools.deploy.cluster_folder import ClusterFolder
@@ -44,6 +51,25 @@ OutOption = Annotated[Path, typer.Option("--out", "-o", help="Folder of the clus
 RacksOption = Annotated[
     list[str] | None,
     typer.Option("--rack", metavar="NAME", help="Zone or rack: once for each host, in order."),
+]
+BrokersOption = Annotated[
+    list[int] | None,
+    typer.Option(
+        "--brokers",
+        metavar="N",
+        min=1,
+        max=BROKERS_MAX,
+        help="Brokers on a machine: once for all hosts, or once for each, in order.",
+    ),
+]
+CoresOption = Annotated[
+    list[int] | None,
+    typer.Option(
+        "--cores",
+        metavar="N",
+        min=1,
+        help="Cores of a machine, in place of --brokers: it runs three brokers per four cores.",
+    ),
 ]
 ForceOption = Annotated[bool, typer.Option("--force", help="Even if the node still responds.")]
 
@@ -91,10 +117,13 @@ def init(
     ] = 365,
     out: OutOption = DEFAULT_FOLDER,
     json_output: JsonOption = False,
+    brokers: BrokersOption = None,
+    cores: CoresOption = None,
 ) -> None:
     """Write a new cluster: a folder for each machine, and the administrator's settings.
 
-    It connects to no machine, and never overwrites a cluster.
+    It connects to no machine, and never overwrites a cluster. Each machine runs one broker, unless
+    you pass --cores or --brokers.
 
     Example:
 
@@ -111,7 +140,8 @@ def init(
         )
     chosen = dict(map(parse_setting, settings or ())) | ({URL_SETTING: archive} if archive else {})
     cluster_id = uuid_text(random_uuid(random.SystemRandom()))
-    plan = Plan(cluster_id, port, days).with_added(names, racks or (), controllers)
+    counts = _broker_counts(names, brokers, cores)
+    plan = Plan(cluster_id, port, days).with_added(names, racks or (), controllers, counts)
     with _cluster_folder(out) as folder:
         if folder.exists():
             with folder.locked() as stored:
@@ -119,7 +149,7 @@ def init(
                 if plan != stored or not folder.has(chosen, env_file):
                     raise ConfigError(
                         f"{out} has a cluster with other machines or settings; change it with "
-                        "'ottla deploy add' or 'ottla deploy update', or choose another --out"
+                        "'ottla deploy add', 'resize' or 'update', or choose another --out"
                     )
                 folder.check_retention(plan)
                 folder.write(plan)
@@ -127,6 +157,7 @@ def init(
         else:
             folder.create(plan, chosen, env_file)
             done = f"Wrote cluster {cluster_id} to {out}. {_expiry(plan)}"
+    done += _brokers_and_ports(plan, plan.machines)
     done += "\nThis folder has all keys of the cluster: keep a copy in a safe place."
     _show(folder, plan, done, plan.machines, json_output)
     if URL_SETTING not in chosen:
@@ -154,6 +185,7 @@ def install(
     """Install this machine's folder as a service, and start it. Run it as root.
 
     A running node is restarted only if a change needs that, and only when the cluster can spare it.
+    All brokers of the machine restart together.
 
     Example:
 
@@ -177,8 +209,12 @@ def add(
     racks: RacksOption = None,
     out: OutOption = DEFAULT_FOLDER,
     json_output: JsonOption = False,
+    brokers: BrokersOption = None,
+    cores: CoresOption = None,
 ) -> None:
-    """Write the folders of further brokers. The other machines need no change.
+    """Write the folders of further machines. The other machines need no change.
+
+    By default, a new machine runs as many brokers as each of the others.
 
     Example:
 
@@ -186,7 +222,7 @@ def add(
     """
     names = [*map(parse_host, hosts)]
     with _cluster_folder(out) as folder, folder.locked() as before:
-        plan = before.with_added(names, racks or ())
+        plan = before.with_added(names, racks or (), brokers=_broker_counts(names, brokers, cores))
         folder.check_retention(plan)
         folder.write(plan)
     added = [*map(plan.machine, names)]
@@ -194,7 +230,41 @@ def add(
         f"{one.host} is node {one.node_id}{' already' if one in before.machines else ''}."
         for one in added
     )
-    _show(folder, plan, done, added, json_output)
+    _show(folder, plan, done + _brokers_and_ports(plan, added), added, json_output)
+
+
+@app.command()
+def resize(
+    hosts: HostsArgument,
+    brokers: BrokersOption = None,
+    cores: CoresOption = None,
+    out: OutOption = DEFAULT_FOLDER,
+    json_output: JsonOption = False,
+) -> None:
+    """Write the folders of machines with another number of brokers.
+
+    The remaining brokers keep their ids, ports and data. 'ottla deploy install' refuses a lower
+    number until the other brokers are drained.
+
+    Example:
+
+      ottla deploy resize kafka-1 kafka-2 kafka-3 --cores 8
+    """
+    names = [*map(parse_host, hosts)]
+    if not (counts := _broker_counts(names, brokers, cores)):
+        raise typer.BadParameter("add --brokers or --cores")
+    with _cluster_folder(out) as folder, folder.locked() as before:
+        plan = before.with_resized(names, counts)
+        folder.check_retention(plan)
+        folder.write(plan)
+    resized = [*map(plan.machine, names)]
+    done = f"Updated {out}.{_brokers_and_ports(plan, resized)}"
+    if ended := [b for one in resized for b in before.machine(one.host).broker_ids[one.brokers :]]:
+        done += (
+            f"\nFor {_broker_names(ended)}, run 'ottla broker drain ID' before you install, and "
+            "'ottla broker unregister ID' afterwards."
+        )
+    _show(folder, plan, done, resized, json_output)
 
 
 @app.command()
@@ -214,6 +284,8 @@ def replace(
     json_output: JsonOption = False,
 ) -> None:
     """Give the node of a dead machine to an empty one, and revoke the old certificate.
+
+    The new machine runs the same brokers, however many cores it has.
 
     Example:
 
@@ -261,7 +333,8 @@ def remove(
         old = plan.machine(parse_host(host))
         plan = plan.without(old)
         if not force:
-            remedy = f"run 'ottla broker drain {old.node_id}', and 'ottla deploy uninstall' there"
+            drains = ", ".join(f"'ottla broker drain {one}'" for one in old.broker_ids)
+            remedy = f"run {drains}, and 'ottla deploy uninstall' there"
             _refuse_running(plan, old, remedy)
         folder.check_retention(plan)
         if not execute:
@@ -323,14 +396,48 @@ def _file_errors() -> Iterator[None]:
         raise ConfigError(f"cannot use {error.filename or 'a file'}: {error.strerror}") from None
 
 
+def _broker_counts(
+    hosts: Sequence[str], brokers: list[int] | None, cores: list[int] | None
+) -> list[int]:
+    """A number for each host. Empty without either option."""
+    if brokers and cores:
+        raise typer.BadParameter("use either --brokers or --cores")
+    counts = brokers or [*map(brokers_for_cores, cores or ())]
+    if len(counts) not in (0, 1, len(hosts)):
+        option = "--brokers" if brokers else "--cores"
+        raise typer.BadParameter(f"give {option} once, or once for each host, in order")
+    return counts * len(hosts) if len(counts) == 1 else counts
+
+
 def _refuse_running(plan: Plan, machine: Machine, remedy: str) -> None:
+    from concurrent.futures import ThreadPoolExecutor
+
     from ottla.tools.deploy.service import accepts_connections
 
-    if accepts_connections(address := plan.address(machine.host)):
-        raise ConfigError(
-            f"node {machine.node_id} still responds at {address}, and would be locked out; "
-            f"{remedy}, or add --force"
-        )
+    addresses = [plan.address(machine.host, number) for number in range(machine.brokers)]
+    with ThreadPoolExecutor(len(addresses)) as pool:  # each waits long for a dead machine
+        responses = pool.map(accepts_connections, addresses)
+    for node_id, address, responds in zip(machine.broker_ids, addresses, responses, strict=True):
+        if responds:
+            raise ConfigError(
+                f"node {node_id} still responds at {address}, and would be locked out; "
+                f"{remedy}, or add --force"
+            )
+
+
+def _brokers_and_ports(plan: Plan, machines: Sequence[Machine]) -> str:
+    """A further line for each machine with several brokers."""
+    lines = ""
+    for one in machines:
+        if one.brokers > 1:
+            firsts = (plan.port, plan.port + HTTP_PORT_DISTANCE, plan.port + INTERNAL_PORT_DISTANCE)
+            ports = ", ".join(f"{first}-{first + one.brokers - 1}" for first in firsts)
+            lines += f"\n{one.host} runs {_broker_names(one.broker_ids)} on ports {ports}."
+    return lines
+
+
+def _broker_names(broker_ids: Sequence[int]) -> str:
+    return f"broker{'s' * (len(broker_ids) > 1)} {', '.join(map(str, broker_ids))}"
 
 
 def _expiry(plan: Plan) -> str:
@@ -351,7 +458,12 @@ def _show(
     """Print what was done, and how to install `machines`."""
     if json_output:
         listed = [
-            {"node_id": one.node_id, "host": one.host, "folder": str(folder.folder_of(one))}
+            {
+                "node_id": one.node_id,
+                "host": one.host,
+                "folder": str(folder.folder_of(one)),
+                "broker_ids": [*one.broker_ids],
+            }
             for one in machines
         ]
         print_json({"cluster_id": plan.cluster_id, "install": listed})

@@ -11,38 +11,19 @@ import pytest
 
 from tests.chaos.namespaces import address
 from tests.support.cluster.code_blocks import blocks
+from tests.support.machine.deployed import (
+    OTTLA,
+    PAGE,
+    account_for_load,
+    follow,
+    run_of,
+    start_load,
+    wait_for_writes,
+)
 from tests.support.machine.systemd import Machine, ipv6_address, machines
-from tests.support.paths import ROOT
 from tests.support.waiting import SECONDS_MAX, wait_until
 
 pytestmark = pytest.mark.needs("systemctl", "useradd", "unshare", "nsenter", "ip", "nft")
-
-PAGE = ROOT / "docs/deploy/machines.md"
-OTTLA = "ottla --cluster ./ottla-cluster"
-
-
-def follow(section: str, hosts: dict[str, Machine]) -> list[str]:
-    """Run each command of a section where its prompt says. Return the outputs, besides copying."""
-    text = PAGE.read_text("utf-8").partition(f"\n## {section}\n")[2].partition("\n## ")[0]
-    outputs = []
-    for name, line in re.findall(r"^([\w-]+)\$ (?:sudo )?(.*)$", text, re.M):
-        if "scp " in line:
-            for copy in hosts[name].run(line.replace("scp -r", "echo")).splitlines():
-                folder, target = copy.split()
-                hosts[target.removesuffix(":")].receive(hosts[name].home / folder)
-        else:
-            outputs.append(hosts[name].run(line))
-    assert outputs
-    return outputs
-
-
-def run_of(machine: Machine) -> str:
-    return machine.run("systemctl show --property=InvocationID,ActiveState ottla")
-
-
-def wait_for_writes(admin: Machine) -> None:
-    (mark := admin.home / "mark").touch()
-    wait_until(lambda: not mark.exists(), (admin.home / "load.log").read_text)
 
 
 def wait_for_log(machine: Machine, pattern: str) -> None:
@@ -65,9 +46,7 @@ def test_the_page_leads_to_a_cluster_that_grows_and_survives_a_dead_machine(tmp_
         assert "expects a user" in admin.run(f"{stranger} topic list", code=1)
 
         follow("Use it", hosts)
-        load = "python -m tests.support.cluster.steady_load ottla-cluster/clients/python.json"
-        admin.run(f"({load}; touch ended) >load.log 2>&1 &")
-        wait_for_writes(admin)
+        start_load(admin)
         first_run = run_of(first)
         first.run("systemctl reload ottla")
 
@@ -101,10 +80,7 @@ def test_the_page_leads_to_a_cluster_that_grows_and_survives_a_dead_machine(tmp_
         assert run_of(first) != first_run
         assert (hosts["kafka-2"].root / "mnt/disk-2/ottla/meta.properties").exists()
 
-        wait_for_writes(admin)
-        (admin.home / "stop").touch()
-        wait_until((admin.home / "ended").exists)
-        assert "accounted for" in admin.run("tail -20 load.log")
+        account_for_load(admin)
         admin.run(f"{OTTLA} backup create last && ottla backup verify --archive /mnt/backup")
 
 

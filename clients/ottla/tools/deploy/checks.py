@@ -11,6 +11,8 @@ class Check(StrEnum):
     AGE = "age"
     DISK = "disk"
     EDITS = "edits"
+    MEMORY = "memory"
+    PORTS = "ports"
     OK_TO_STOP = "ok-to-stop"
 
     def refusal(self, reason: str) -> str:

@@ -11,11 +11,13 @@ Every command writes the others anew, so running it again completes a command th
 
     machines/HOST/           see machine_folder.py
     client.toml, clients/    as in a local cluster (local/secure_files.py)
+    clients/prometheus-targets.json   every broker, for Prometheus's file_sd_configs
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
 import secrets
 import shutil
 from collections.abc import Iterator, Mapping
@@ -26,9 +28,11 @@ from typing import Any, Final
 from cryptography import x509
 
 from ottla.client.cluster_settings import CLIENT_FILE, read_secret
+from ottla.core.addresses import Address
 from ottla.core.certificates import issuing
 from ottla.core.certificates.folder import CertificateFolder
 from ottla.core.certificates.names import NODE_AUTHORITY, REVOKED, NodeNames, identity
+from ottla.core.certificates.signing import names_of, node_certificate
 from ottla.core.errors import ConfigError
 from ottla.core.private_files import ignore_in_git, replace_file
 from ottla.core.text_files import read_text_file
@@ -41,13 +45,22 @@ from ottla.tools.deploy.machine_folder import (
     PASSWORD,
     MachineFolder,
     Manifest,
+    check_broker_count,
     checksum,
     damaged,
     files_below,
     read_json,
     to_json,
 )
-from ottla.tools.deploy.plan import CONFIG_FOLDER, FIRST_SETTINGS, Machine, Plan, Settings
+from ottla.tools.deploy.plan import (
+    CONFIG_FOLDER,
+    FIRST_SETTINGS,
+    Machine,
+    Plan,
+    Settings,
+    check_racks,
+    listener_addresses,
+)
 from ottla.tools.deploy.topic_defaults import defaults_of, loss_by_defaults
 from ottla.tools.deploy.unit import UNIT, unit_text
 from ottla.tools.deploy.variables import NAMING_FILES, parse_variables, variables_text
@@ -60,6 +73,7 @@ SETTINGS: Final = "settings.toml"
 _HISTORY: Final = "history"
 _CHANGES_MAX: Final = 10_000
 _TOKEN_FILE: Final = f"{CLIENTS}/metrics.token"
+_TARGETS_FILE: Final = f"{CLIENTS}/prometheus-targets.json"
 _AUTHORITY_VALID: Final = timedelta(days=2 * 3650)
 _SETTINGS_HEADER: Final = """\
 # Settings of all machines. After a change, run 'ottla deploy update'.
@@ -100,6 +114,8 @@ class ClusterFolder:
             try:
                 fields = read_json(self.path / PLAN)
                 fields["machines"] = tuple(Machine(**one) for one in fields["machines"])
+                for machine in fields["machines"]:
+                    check_broker_count(machine.brokers, self.path / PLAN)
                 fields["removed_ids"] = tuple(fields["removed_ids"])
                 plan = Plan(**fields)
             except (KeyError, TypeError):
@@ -127,8 +143,9 @@ class ClusterFolder:
                 for name, data in files.items():
                     replace_file(self.path / name, data)
                 self.write(plan)
-                first = MachineFolder.read(self.folder_of(plan.machines[0]))
-                if server_is_installed() and (reason := first.why_refused()):
+                largest = max(plan.machines, key=lambda one: one.brokers)
+                written = MachineFolder.read(self.folder_of(largest))
+                if server_is_installed() and (reason := written.why_refused()):
                     raise ConfigError(reason)
             except BaseException:
                 for one in [self.path] if is_new else [*self.path.iterdir()]:
@@ -147,6 +164,7 @@ class ClusterFolder:
         """Store a plan, and write all that follows from it."""
         # Read the administrator's files first: a mistake in them must not leave half a change.
         settings = self.node_settings(plan)
+        targets = _prometheus_targets(settings)
         password = self._secret(PASSWORD_FILE)
         shared = {
             f"{FILES}/{name}": file.read_bytes()
@@ -162,6 +180,7 @@ class ClusterFolder:
         shared |= {one: (self._authority.path / one).read_bytes() for one in ("ca.pem", REVOKED)}
         history = self._record_change()
         for machine in plan.machines:
+            self._certify_brokers(plan, machine)
             first_user = {PASSWORD: f"{password}\n".encode()} if machine.is_controller else {}
             self._write_machine(plan, machine, settings[machine], shared | first_user, history)
         current = {self.folder_of(one) for one in plan.machines}
@@ -169,6 +188,7 @@ class ClusterFolder:
             if manifest.parent not in current:
                 shutil.rmtree(manifest.parent)
         self._write_clients(plan, password, shared["ca.pem"])
+        replace_file(self.path / _TARGETS_FILE, targets, 0o644)
 
     def check_retention(self, plan: Plan) -> None:
         """ConfigError if `write` can cost records that the present folders of the machines keep."""
@@ -214,10 +234,12 @@ class ClusterFolder:
             except ConfigError as error:
                 raise ConfigError(f"{self.path / SETTINGS}: {error}") from None
         shared = {"http.metrics.token": self._secret(_TOKEN_FILE), **shared}
-        return {
+        by_machine: dict[Machine, Settings] = {
             one: plan.node_settings(one, {**shared, **own.get(str(one.node_id), {})})
             for one in plan.machines
         }
+        check_racks(by_machine)
+        return by_machine
 
     def _read_settings(self) -> tuple[Settings, dict[str, Settings]]:
         """The settings of all machines, and those of single ones by node.id."""
@@ -237,7 +259,7 @@ class ClusterFolder:
 
     def _issue_missing(self, plan: Plan, *machines: Machine) -> None:
         missing = [
-            NodeNames(one.node_id, (identity(one.node_id), one.host))
+            NodeNames(one.node_id, (*map(identity, one.broker_ids), one.host))
             for one in machines
             if self._authority.certificate(identity(one.node_id)) is None
         ]
@@ -251,6 +273,21 @@ class ClusterFolder:
                 valid=valid,
                 authority_valid=_AUTHORITY_VALID,
             )
+
+    def _certify_brokers(self, plan: Plan, machine: Machine) -> None:
+        """Add the names of new brokers to a certificate. No name is removed: a broker that the
+        plan omits still runs, and reads the certificate, until its machine restarts."""
+        name = identity(machine.node_id)
+        certificate = self._authority.certificate(name)
+        assert certificate is not None
+        names = names_of(certificate)
+        if missing := [one for one in map(identity, machine.broker_ids) if one not in names]:
+            authority = self._authority.authority(NODE_AUTHORITY)
+            assert authority is not None
+            key = self._authority.key_or_new(name).public_key()
+            valid = timedelta(days=plan.certificate_days)
+            extended = node_certificate([*names, *missing], key, authority, self._now, valid)
+            self._authority.store(name, extended, authority.certificate)
 
     def _record_change(self) -> list[str]:
         file = self.path / _HISTORY
@@ -269,7 +306,7 @@ class ClusterFolder:
     ) -> None:
         files = {
             NODE_SETTINGS: (_NODE_HEADER + to_toml(settings)).encode(),
-            UNIT: unit_text(settings).encode(),
+            UNIT: unit_text(settings, machine.brokers).encode(),
             "node.key": self._authority.file(identity(machine.node_id), "key").read_bytes(),
             "node.pem": self._authority.file(identity(machine.node_id), "pem").read_bytes(),
             **others,
@@ -283,6 +320,7 @@ class ClusterFolder:
             valid_from_timestamp_ms=int(certificate.not_valid_before_utc.timestamp() * 1000),
             valid_until_timestamp_ms=int(certificate.not_valid_after_utc.timestamp() * 1000),
             checksums={name: checksum(data) for name, data in files.items()},
+            brokers=machine.brokers,
         )
         MachineFolder(manifest, files).write(self.folder_of(machine))
 
@@ -301,6 +339,18 @@ class ClusterFolder:
             "tls_ca": f"{CLIENTS}/ca.pem",
         }
         replace_file(self.path / CLIENT_FILE, to_toml(connection).encode())
+
+
+def _prometheus_targets(settings: Mapping[Machine, Settings]) -> bytes:
+    groups = []
+    for machine, own in settings.items():
+        targets = [
+            str(Address(machine.host, address.port))
+            for number in range(machine.brokers)
+            for address in listener_addresses(own, "http.listener", number)
+        ]
+        groups.append({"targets": targets, "labels": {"machine": machine.host}})
+    return json.dumps(groups, indent=2).encode() + b"\n"
 
 
 def _environment_files(file: Path | None) -> dict[str, bytes]:

@@ -1,4 +1,4 @@
-"""Installs the folder of a machine, and starts its node.
+"""Installs the folder of a machine, and starts its node with all its brokers.
 
     /etc/ottla/            the folder's files; root writes them, and the service reads them
     /etc/ottla/started     a checksum of all that the node reads only when it starts
@@ -42,6 +42,7 @@ from ottla.tools.deploy.plan import (
     DATA_FOLDER,
     archive_folder,
     data_folders,
+    log_folders,
 )
 from ottla.tools.deploy.unit import UNIT, USER, drop_in_text, is_hidden
 from ottla.tools.local.plan import ADMINISTRATOR
@@ -59,6 +60,7 @@ _DROP_IN: Final = Path(f"{_UNIT_FILE}.d", "10-program.conf")
 _STARTED: Final = CONFIG_FOLDER / "started"
 _FOLDERS: Final = CONFIG_FOLDER / "folders"
 _LOCK: Final = Path("/run/ottla-deploy.lock")
+_LISTEN_SECONDS_MAX: Final = 10.0
 
 Report = Callable[[str], None]
 
@@ -66,16 +68,19 @@ Report = Callable[[str], None]
 def install(
     folder: MachineFolder, ignored: Collection[Check], wait_seconds: float, report: Report
 ) -> None:
-    """OttlaError: a check refuses the folder, or the node does not become ready."""
+    """OttlaError: a check refuses the folder, or a broker does not become ready."""
     with _locked():
         installed = _installed()
         _check(folder, installed, ignored)
-        drop_in = drop_in_text(server_command(), preflight.program_folders())
+        brokers, cores = folder.manifest.brokers, os.cpu_count() or 1
+        if brokers > cores:
+            report(f"warning: {brokers} brokers need a core each, and this machine has {cores}.")
+        drop_in = drop_in_text(server_command(), preflight.program_folders(), brokers)
         wanted = _start_checksum(folder, drop_in)
         is_running = service.invocation() is not None
         keeps_running = is_running and _STARTED.exists() and _STARTED.read_bytes() == wanted
         if is_running and not keeps_running and Check.OK_TO_STOP not in ignored:
-            _wait_until_ok_to_stop(folder, wait_seconds, report)
+            _wait_until_ok_to_stop(folder, installed, wait_seconds, report)
         user = _service_user()
         if (archive := archive_folder(folder.settings)) is not None:
             _prepare_archive(archive, user, is_required=Check.ARCHIVE not in ignored)
@@ -91,6 +96,7 @@ def install(
             report(f"Installed. {'Restarting' if is_running else 'Starting'} {UNIT}.")
             service.restart()
             replace_file(_STARTED, wanted)
+        _read_back(folder, drop_in, report)
     _wait_until_ready(folder, wait_seconds, report)
 
 
@@ -138,7 +144,8 @@ def _places(names: Collection[str]) -> dict[str, Path]:
 
 
 def _check(folder: MachineFolder, installed: Manifest | None, ignored: Collection[Check]) -> None:
-    new, data = folder.manifest, data_folders(folder.settings)
+    new, settings = folder.manifest, folder.settings
+    data = data_folders(settings, new.brokers)
     if installed and (installed.cluster_id, installed.node_id) != (new.cluster_id, new.node_id):
         raise ConfigError(
             f"this machine is node {installed.node_id} ({installed.host}) of cluster "
@@ -146,13 +153,16 @@ def _check(folder: MachineFolder, installed: Manifest | None, ignored: Collectio
             f"cluster {new.cluster_id}; install its own folder, or first run 'ottla deploy "
             "uninstall'"
         )
-    archive = archive_folder(folder.settings)
+    archive = archive_folder(settings)
+    running = installed.brokers if installed else 1
     faults: dict[Check, Callable[[], str | None]] = {
         Check.HOST: lambda: preflight.host_fault(new.host),
         Check.AGE: lambda: preflight.age_fault(new, installed),
         Check.DISK: lambda: preflight.disk_fault(_used_folders(), data),
         Check.EDITS: lambda: _edits_fault(new, installed),
         Check.ARCHIVE: lambda: None if archive is None else preflight.archive_fault(archive, data),
+        Check.MEMORY: lambda: preflight.memory_fault(settings, new.brokers, _memory_bytes()),
+        Check.PORTS: lambda: preflight.ports_fault(settings, running, new.brokers),
     }
     for check, find in faults.items():
         if check not in ignored and (fault := find()):
@@ -165,11 +175,16 @@ def _check(folder: MachineFolder, installed: Manifest | None, ignored: Collectio
     if fault := (
         preflight.certificate_fault(new, int(time.time() * 1000))
         or preflight.data_fault(data, new)
+        or preflight.replicas_fault(log_folders(settings), new)
         or preflight.program_fault(preflight.program_folders())
     ):
         raise ConfigError(fault)
     if fault := folder.why_refused():
         raise ConfigError(f"{fault}. Correct the cluster's folder, and run 'ottla deploy update'")
+
+
+def _memory_bytes() -> int:
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
 def _used_folders() -> list[Path]:
@@ -256,7 +271,8 @@ def _write_files(
 def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
     """Formatting stores only salted keys of the password. It is safe on a replaced disk too: with
     auto-join, the controllers create a cluster only if all of them are empty."""
-    for one in data_folders(folder.settings):
+    data = data_folders(folder.settings, folder.manifest.brokers)
+    for one in data:
         _make_folder(one)
     metadata = Path(folder.settings["metadata.log.dir"])
     if PASSWORD in folder.files and not (metadata / "voter.mark").exists():
@@ -269,12 +285,12 @@ def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
             "--password-file=/dev/stdin",
             stdin=folder.files[PASSWORD],
         )
-    for one in data_folders(folder.settings):
+    for one in data:
         owned = filter(Path.exists, (one, one / "voter.mark"))
         if any(path.stat().st_uid != user.pw_uid for path in owned):
             service.run("chown", "-R", f"{user.pw_uid}:{user.pw_gid}", str(one.resolve()))
             one.chmod(0o700)
-    replace_file(_FOLDERS, "".join(f"{one}\n" for one in data_folders(folder.settings)).encode())
+    replace_file(_FOLDERS, "".join(f"{one}\n" for one in data).encode())
 
 
 def _make_folder(folder: Path) -> None:
@@ -285,27 +301,55 @@ def _make_folder(folder: Path) -> None:
         folder.chmod(0o755)
 
 
-def _wait_until_ok_to_stop(folder: MachineFolder, seconds: float, report: Report) -> None:
+def _wait_until_ok_to_stop(
+    folder: MachineFolder, installed: Manifest | None, seconds: float, report: Report
+) -> None:
+    """After an interrupted run, the installed files can name brokers that have never started."""
     running = folder.settings
     with contextlib.suppress(OSError, ValueError):
         running |= parse_toml((CONFIG_FOLDER / NODE_SETTINGS).read_text("utf-8"))
-    if reasons := service.wait_for("ok-to-stop", running, seconds, report):
+    further = [
+        number
+        for number in range(1, max(folder.manifest.brokers, installed.brokers if installed else 1))
+        if service.accepts_connections(service.health_address(running, number))
+    ]
+    if reasons := service.wait_for("ok-to-stop", running, seconds, report, [0, *further]):
         reason = (
             f"nothing was installed, since the node needs a restart and may not stop: {reasons}"
         )
         raise OttlaError(Check.OK_TO_STOP.refusal(reason))
 
 
+def _read_back(folder: MachineFolder, drop_in: str, report: Report) -> None:
+    """OttlaError unless the files are in place, the service is enabled, and each broker runs."""
+    written = {file: folder.files[name] for name, file in _places(folder.files).items()}
+    for file, data in {**written, _DROP_IN: drop_in.encode()}.items():
+        if not file.is_file() or file.read_bytes() != data:
+            _STARTED.unlink()  # the next run must restart the node
+            raise OttlaError(f"another program has changed {file}; stop it, and install again")
+    if not service.is_enabled():
+        raise OttlaError(f"{UNIT} would not start at boot; run 'systemctl enable ottla'")
+    numbers = range(folder.manifest.brokers)
+    if reasons := service.wait_for("live", folder.settings, _LISTEN_SECONDS_MAX, report, numbers):
+        _STARTED.unlink()
+        raise OttlaError(
+            f"the service does not run as installed: {reasons}. Check 'journalctl -u ottla', and "
+            "whether a drop-in of yours replaces ExecStart ('systemctl cat ottla'). Then install "
+            "again"
+        )
+
+
 def _wait_until_ready(folder: MachineFolder, seconds: float, report: Report) -> None:
     node, settings = f"Node {folder.manifest.node_id}", folder.settings
+    brokers = folder.manifest.brokers
     is_serving = not service.wait_for("serving", settings, 0, report)
     if not is_serving and (absent := service.absent_controllers(settings)):
         report(
             f"{node} runs, and waits for {', '.join(map(str, absent))}. Install the other "
             "machines. If they run already, check the firewall."
         )
-    elif not (reasons := service.wait_for("ready", settings, seconds, report)):
-        report(f"{node} is ready.")
+    elif not (reasons := service.wait_for("ready", settings, seconds, report, range(brokers))):
+        report(f"{node} is ready{f', with {brokers} brokers' if brokers > 1 else ''}.")
     elif seconds:
         raise OttlaError(
             f"the node runs, but is not ready yet: {reasons}. Run this command again to wait "

@@ -2,7 +2,7 @@
 
     machine.json         whose folder this is, and the SHA-256 of each other file; written last
     node.toml            the settings
-    node.pem, node.key   the certificate of this node
+    node.pem, node.key   the certificate of this node, and of its further brokers
     ca.pem, revoked.crl  which other nodes it accepts
     ottla.service        the unit
     environment, files/  the archive's credentials, and further files that settings name
@@ -24,10 +24,12 @@ from typing import Any, Final
 
 from ottla.core.errors import ConfigError
 from ottla.core.private_files import IGNORE_FILE, ignore_in_git, replace_file
-from ottla.tools.deploy.plan import CONFIG_FOLDER
+from ottla.tools.deploy.plan import BROKERS_MAX, CONFIG_FOLDER
+from ottla.tools.deploy.unit import server_options
 from ottla.tools.local.processes import check_settings
 
-VERSION: Final = 1
+VERSION: Final = 2
+"""Adds the field `brokers`. A file that does not need it has version 1, which all releases read."""
 MANIFEST: Final = "machine.json"
 NODE_SETTINGS: Final = "node.toml"
 ENVIRONMENT: Final = "environment"
@@ -46,11 +48,13 @@ class Manifest:
     valid_until_timestamp_ms: int
     """Of the certificate. A machine may lack the library that reads it."""
     checksums: Mapping[str, str]
+    brokers: int = 1
 
     @classmethod
     def read(cls, folder: Path) -> Manifest:
         try:
             manifest = cls(**read_json(folder / MANIFEST))
+            check_broker_count(manifest.brokers, folder / MANIFEST)
             if not manifest.history or any(
                 Path(one).is_absolute() or ".." in Path(one).parts for one in manifest.checksums
             ):
@@ -111,7 +115,7 @@ class MachineFolder:
             file = Path(scratch, NODE_SETTINGS)
             text = file.read_text("utf-8").replace(f'"{CONFIG_FOLDER}/', f'"{scratch}/')
             file.write_text(text, "utf-8")
-            reason = check_settings(file)
+            reason = check_settings(file, *server_options(self.manifest.brokers))
         return reason and reason.replace(f"{scratch}/", "")
 
 
@@ -125,7 +129,10 @@ def checksum(data: bytes) -> str:
 
 
 def to_json(value: Any) -> bytes:
-    return json.dumps({"version": VERSION, **asdict(value)}, indent=2).encode() + b"\n"
+    fields = asdict(value, dict_factory=lambda pairs: dict(p for p in pairs if p != ("brokers", 1)))
+    has_brokers = any("brokers" in one for one in (fields, *fields.get("machines", ())))
+    version = VERSION if has_brokers else 1
+    return json.dumps({"version": version, **fields}, indent=2).encode() + b"\n"
 
 
 def read_json(file: Path) -> dict[str, Any]:
@@ -135,9 +142,14 @@ def read_json(file: Path) -> dict[str, Any]:
         version = fields.pop("version")
     except (ValueError, TypeError, KeyError, RecursionError):
         raise damaged(file) from None
-    if version != VERSION:
+    if version not in (1, VERSION):
         raise ConfigError(f"a newer release of Ottla has written {file}; use that release")
     return fields
+
+
+def check_broker_count(brokers: object, file: Path) -> None:
+    if not isinstance(brokers, int) or not 1 <= brokers <= BROKERS_MAX:
+        raise damaged(file)
 
 
 def damaged(file: Path) -> ConfigError:

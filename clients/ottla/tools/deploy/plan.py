@@ -1,4 +1,9 @@
-"""The machines of a cluster, and the settings of their nodes. Pure."""
+"""The machines of a cluster, and the settings of their nodes. Pure.
+
+A machine has one node.toml, one certificate and one service, however many brokers it runs:
+`ottla-server --brokers` derives the further brokers from the first. Their number is part of the
+plan, and never follows the hardware, so a replacement runs every broker of the dead machine.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +17,7 @@ from typing import Any, Final
 from ottla.core.addresses import Address
 from ottla.core.certificates.names import REVOKED, first_duplicate, is_address, is_dns_name
 from ottla.core.errors import ConfigError
+from ottla.core.machines import broker_ids
 from ottla.tools.local.archive import URL_SETTING
 from ottla.tools.local.plan import (
     ADMINISTRATOR,
@@ -25,6 +31,10 @@ Settings = Mapping[str, Any]
 CONFIG_FOLDER: Final = Path("/etc/ottla")
 DATA_FOLDER: Final = Path("/var/lib/ottla")
 HOST_CHARACTERS_MAX: Final = 253
+BROKERS_MAX: Final = 64
+"""On one machine, inclusive."""
+_RACKS_MIN: Final = 3
+"""The replication factor of internal topics."""
 
 FIRST_SETTINGS: Final[Settings] = {
     "default.replication.factor": 3,
@@ -49,6 +59,11 @@ class Machine:
     rack: str | None = None
     replaces: str | None = None
     """The host that had this `node_id` before."""
+    brokers: int = 1
+
+    @property
+    def broker_ids(self) -> range:
+        return broker_ids(self.node_id, self.brokers)
 
     @property
     def folder_name(self) -> str:
@@ -67,6 +82,16 @@ class Plan:
     removed_ids: tuple[int, ...] = ()
     """No further machine gets these by chance, since the cluster may still know them."""
 
+    def __post_init__(self) -> None:
+        hosts: dict[int, str] = {}
+        for machine in self.machines:
+            for broker_id in machine.broker_ids:
+                if hosts.setdefault(broker_id, machine.host) != machine.host:
+                    raise ConfigError(
+                        f"{hosts[broker_id]} and {machine.host} would both run broker {broker_id}; "
+                        "choose fewer brokers, or name a host such as node-1001 with its domain"
+                    )
+
     @property
     def controllers(self) -> list[Machine]:
         return [one for one in self.machines if one.is_controller]
@@ -83,16 +108,30 @@ class Plan:
         known = ", ".join(one.host for one in self.machines)
         raise ConfigError(f"{host} is not a machine of this cluster, which has {known}")
 
-    def with_added(self, hosts: Sequence[str], racks: Sequence[str], controllers: int = 0) -> Plan:
-        """The first `controllers` of the hosts get both roles. A known host stays as it is."""
+    def with_added(
+        self,
+        hosts: Sequence[str],
+        racks: Sequence[str],
+        controllers: int = 0,
+        brokers: Sequence[int] = (),
+    ) -> Plan:
+        """The first `controllers` of the hosts get both roles. A known host stays as it is.
+
+        `brokers` has a number for each host. If it is empty, a host runs as many as the others.
+        """
         if twice := first_duplicate(hosts):
-            raise ConfigError(f"{twice} is named twice; each node needs a machine of its own")
+            raise ConfigError(f"{twice} is named twice; --brokers runs several brokers on it")
         if len(racks) != len(hosts) and (racks or any(one.rack for one in self.machines)):
             raise ConfigError("give --rack once for each host, in the order of the hosts")
         machines = list(self.machines)
         reserved = [*self.removed_ids, *(_id_in_name(host) or 0 for host in hosts)]
         for index, host in enumerate(hosts):
-            if self.find(host):
+            if known := self.find(host):
+                if brokers and brokers[index] != known.brokers:
+                    raise ConfigError(
+                        f"{host} is a machine of this cluster already; 'ottla deploy resize' "
+                        "changes its number of brokers"
+                    )
                 continue
             taken = [one.node_id for one in machines]
             node_id = _id_in_name(host)
@@ -100,7 +139,21 @@ class Plan:
                 node_id = max(*taken, *reserved, 0) + 1
             _check_name(host, node_id)
             rack = racks[index] if racks else None
-            machines.append(Machine(node_id, host, index < controllers, rack))
+            count = brokers[index] if brokers else self._common_brokers()
+            machines.append(Machine(node_id, host, index < controllers, rack, brokers=count))
+        return replace(self, machines=tuple(machines))
+
+    def _common_brokers(self) -> int:
+        counts = {one.brokers for one in self.machines}
+        if len(counts) > 1:
+            raise ConfigError("the machines differ in their brokers; add --brokers or --cores")
+        return max(counts, default=1)
+
+    def with_resized(self, hosts: Sequence[str], brokers: Sequence[int]) -> Plan:
+        if twice := first_duplicate(hosts):
+            raise ConfigError(f"{twice} is named twice; name each host once")
+        counts = dict(zip(map(self.machine, hosts), brokers, strict=True))
+        machines = (replace(one, brokers=counts.get(one, one.brokers)) for one in self.machines)
         return replace(self, machines=tuple(machines))
 
     def with_replaced(self, old: Machine, host: str, rack: str | None) -> Plan:
@@ -172,6 +225,31 @@ class Plan:
         return settings
 
 
+def brokers_for_cores(cores: int) -> int:
+    """A broker's event loop fills one core. A quarter remains for threads and for the kernel."""
+    return max(1, min(cores * 3 // 4, BROKERS_MAX))
+
+
+def check_racks(settings: Mapping[Machine, Settings]) -> None:
+    """ConfigError if a partition could get two replicas on one machine.
+
+    The controller spreads replicas over racks, and knows no machines. All brokers of a machine
+    share a rack, so replicas are on different machines if each has a rack of its own.
+    """
+    if all(machine.brokers == 1 for machine in settings):
+        return
+    racks = {own["broker.rack"] or one.node_id for one, own in settings.items()}
+    factors = (str(own.get("default.replication.factor")) for own in settings.values())
+    needed = max([_RACKS_MIN, *map(int, filter(str.isdecimal, factors))])
+    if len(racks) < needed:
+        raise ConfigError(
+            f"with several brokers on a machine, {needed} replicas need {needed} racks, not "
+            f"{len(racks)}, or two replicas could share a machine; use {needed} zones, or make "
+            "each machine a rack: omit --rack at 'init', or set broker.rack under [machine.ID] in "
+            "settings.toml"
+        )
+
+
 def parse_host(text: str) -> str:
     """The one spelling of a DNS name or an IP address. ConfigError: others cannot connect to it."""
     host = text.strip().lower().removeprefix("[").removesuffix("]").removesuffix(".")
@@ -200,10 +278,30 @@ def parse_host(text: str) -> str:
     return host
 
 
-def data_folders(settings: Settings) -> list[Path]:
-    logs = settings["log.dirs"]
-    names = logs if isinstance(logs, list) else str(logs).split(",")
-    return [Path(str(name).strip()) for name in (*names, settings["metadata.log.dir"])]
+def data_folders(settings: Settings, brokers: int = 1) -> list[Path]:
+    """A further broker has a folder inside each log directory, which may be a disk of its own."""
+    logs = log_folders(settings)
+    further = broker_ids(settings["node.id"], brokers)[1:] if brokers > 1 else ()
+    return [
+        *logs,
+        Path(str(settings["metadata.log.dir"]).strip()),
+        *(log / f"node.{broker_id}" for log in logs for broker_id in further),
+    ]
+
+
+def log_folders(settings: Settings) -> list[Path]:
+    return [*map(Path, _items(settings["log.dirs"]))]
+
+
+def listener_addresses(settings: Settings, name: str, number: int = 0) -> list[Address]:
+    """Where broker `number` of a machine listens. The first is 0. `name` is that of a setting."""
+    found = []
+    for item in filter(None, _items(settings[name])):
+        host, _, port = item.rpartition("://")[2].rpartition(":")
+        if not port.isdecimal():
+            raise ConfigError(f"{name} must end with a port; correct '{item}'")
+        found.append(Address(host.strip("[]"), int(port) + number))
+    return found
 
 
 def archive_folder(settings: Settings) -> Path | None:
@@ -214,6 +312,11 @@ def archive_folder(settings: Settings) -> Path | None:
 
 def written_folders(settings: Settings) -> list[Path]:
     return [*data_folders(settings), *filter(None, [archive_folder(settings)])]
+
+
+def _items(value: object) -> list[str]:
+    items = value if isinstance(value, list) else str(value).split(",")
+    return [str(one).strip() for one in items]
 
 
 def _id_in_name(host: str) -> int | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
 import socket
@@ -12,12 +13,20 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
+from ottla.core.addresses import Address
+from ottla.core.machines import broker_ids
+from ottla.core.units import parse_size
 from ottla.tools.deploy.machine_folder import Manifest
-from ottla.tools.deploy.unit import USER, is_hidden
+from ottla.tools.deploy.plan import Settings, listener_addresses
+from ottla.tools.deploy.unit import MEMORY_PERCENT, USER, is_hidden
 
 _MARKS: Final = ("meta.properties", "voter.mark")
 """The files in which a broker and a controller name the owner of a folder."""
 _LINKS_MAX: Final = 40
+_MIB: Final = 1 << 20
+_BROKER_BYTES_MIN: Final = 256 * _MIB
+_BROKER_FOLDER: Final = re.compile(r"node\.([0-9]+)")
+_REPLICA_FOLDER: Final = re.compile(r".+-[0-9]{1,10}")
 
 
 def host_fault(host: str) -> str | None:
@@ -66,10 +75,11 @@ def certificate_fault(manifest: Manifest, timestamp_ms: int) -> str | None:
 def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
     """A node that starts without its data takes the place of its real disk in the cluster."""
     kept = {one.resolve() for one in wanted}
+    used = [*used]
     for folder in used:
         has_data = any((folder / name).is_file() for name in _MARKS)
         if folder.resolve() not in kept:
-            if has_data:
+            if has_data and _further_broker(folder, used) is None:  # see `replicas_fault`
                 return (
                     f"{folder} has data of this node, and the new settings leave it out; name it "
                     "again, or stop the node and move the data to the new folder"
@@ -82,17 +92,61 @@ def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
     return None
 
 
+def replicas_fault(logs: Iterable[Path], manifest: Manifest) -> str | None:
+    """A lower number of brokers must leave no replica behind. It may be the only copy."""
+    running = broker_ids(manifest.node_id, manifest.brokers)
+    for log in logs:
+        for folder in filter(Path.is_dir, sorted(log.glob("node.*"))):
+            broker_id = _further_broker(folder, [log])
+            if broker_id is None or broker_id in running:
+                continue
+            if any(map(_REPLICA_FOLDER.fullmatch, os.listdir(folder))):
+                return (
+                    f"broker {broker_id} would not run, but has replicas in {folder}; first run "
+                    f"'ottla broker drain {broker_id}', or keep the broker with 'ottla deploy "
+                    "resize'"
+                )
+    return None
+
+
+def memory_fault(settings: Settings, brokers: int, machine_bytes: int) -> str | None:
+    limit_bytes = parse_size(str(settings.get("ottla.memory.limit.bytes", 0)))
+    broker_bytes = limit_bytes or _BROKER_BYTES_MIN
+    usable_bytes = machine_bytes * MEMORY_PERCENT // 100
+    if brokers == 1 or brokers * broker_bytes <= usable_bytes:
+        return None
+    remedy = "lower ottla.memory.limit.bytes" if limit_bytes else "add memory"
+    return (
+        f"{brokers} brokers need {broker_bytes // _MIB} MiB each, and this machine has "
+        f"{usable_bytes // _MIB} MiB for all; {remedy}, or run fewer with 'ottla deploy resize'"
+    )
+
+
+def ports_fault(settings: Settings, running: int, brokers: int) -> str | None:
+    """A new broker that cannot listen would stop the `running` ones too."""
+    for number in range(running, brokers):
+        for name in ("listeners", "internal.listener", "http.listener"):
+            for address in filter(_is_in_use, listener_addresses(settings, name, number)):
+                return (
+                    f"broker {broker_ids(settings['node.id'], brokers)[number]} needs port "
+                    f"{address.port} ({name}), which is in use; move the other program to another "
+                    "port"
+                )
+    return None
+
+
 def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
     """A node gets only folders that are empty or its own."""
     for folder in filter(Path.exists, folders):
         marks = [folder / name for name in _MARKS if (folder / name).is_file()]
+        owner_id = _further_broker(folder, folders) or manifest.node_id
         for mark in marks:
             fields = dict(re.findall(r"^([\w.]+)=(.*)$", mark.read_text("latin-1"), re.MULTILINE))
             cluster_id, node_id = fields.get("cluster.id", "?"), fields.get("node.id", "?")
-            if (cluster_id, node_id) != (manifest.cluster_id, str(manifest.node_id)):
+            if (cluster_id, node_id) != (manifest.cluster_id, str(owner_id)):
                 return (
                     f"{folder} has the data of node {node_id} of cluster {cluster_id}, and this "
-                    f"folder is for node {manifest.node_id} of cluster {manifest.cluster_id}; "
+                    f"folder is for node {owner_id} of cluster {manifest.cluster_id}; "
                     "install the right folder, or move the data away"
                 )
         if not marks and not _is_of_service(folder) and not is_empty(folder, but=folders):
@@ -141,6 +195,23 @@ def program_fault(folders: Iterable[Path]) -> str | None:
 
 def is_empty(folder: Path, but: Sequence[Path] = ()) -> bool:
     return all(one.name == "lost+found" or one in but for one in folder.iterdir())
+
+
+def _further_broker(folder: Path, folders: Sequence[Path]) -> int | None:
+    """The id in the name of a further broker's folder, which is inside one of `folders`."""
+    found = _BROKER_FOLDER.fullmatch(folder.name)
+    return int(found[1]) if found and folder.parent in folders else None
+
+
+def _is_in_use(address: Address) -> bool:
+    family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
+    try:
+        socket.create_server(address, family=family).close()
+    except OverflowError:  # the server's own check reports a port that is too high
+        return False
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
 
 
 def _is_of_service(folder: Path) -> bool:

@@ -8,12 +8,13 @@ import re
 import socket
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from ottla.core.addresses import Address
 from ottla.core.errors import OttlaError
-from ottla.tools.deploy.plan import Settings
+from ottla.core.machines import ID_STEP
+from ottla.tools.deploy.plan import Settings, listener_addresses
 from ottla.tools.deploy.unit import UNIT
 from ottla.tools.local.plan import EVERYWHERE
 from ottla.tools.local.processes import node_environment
@@ -23,6 +24,9 @@ RESPONSE_SECONDS_MAX: Final = 5.0
 CONNECT_SECONDS_MAX: Final = 2.0
 _POLL_SECONDS: Final = 0.5
 _BODY_BYTES_MAX: Final = 1 << 20
+_LOG_LINES_MAX: Final = 10_000
+_BROKER_ENDED: Final = re.compile(r"^error: broker \d+ ended with .*", re.MULTILINE)
+"""The last line of a failed service with several brokers."""
 
 
 def run(*command: str, stdin: bytes = b"") -> str:
@@ -48,6 +52,11 @@ def invocation() -> str | None:
     return None if state["MainPID"] == "0" else state["InvocationID"]
 
 
+def is_enabled() -> bool:
+    shown = run("systemctl", "show", "--property=UnitFileState", UNIT)
+    return shown.strip() == "UnitFileState=enabled"
+
+
 def restart() -> None:
     try:
         run("systemctl", "restart", UNIT)
@@ -70,13 +79,20 @@ def absent_controllers(settings: Settings) -> list[Address]:
     return [one for one in map(_address, voters.values()) if not accepts_connections(one)]
 
 
-def wait_for(route: str, settings: Settings, seconds: float, report: Callable[[str], None]) -> str:
+def wait_for(
+    route: str,
+    settings: Settings,
+    seconds: float,
+    report: Callable[[str], None],
+    numbers: Sequence[int] = (0,),
+) -> str:
     """Wait until /health/`route` returns 200. Return why it does not, or an empty text.
 
+    All brokers with these `numbers` must return it in the same round. The first broker is 0.
     OttlaError: the node has ended meanwhile.
     """
     deadline, first, is_reported = time.monotonic() + seconds, invocation(), False
-    while reasons := _reasons(route, settings):
+    while reasons := _first_reasons(route, settings, numbers):
         if first is None or invocation() != first:
             raise _ended()
         if time.monotonic() >= deadline:
@@ -88,10 +104,22 @@ def wait_for(route: str, settings: Settings, seconds: float, report: Callable[[s
     return reasons
 
 
-def _reasons(route: str, settings: Settings) -> str:
-    host, port = _address(settings["http.listener"])
+def health_address(settings: Settings, number: int) -> Address:
+    host, port = listener_addresses(settings, "http.listener", number)[0]
     if host in EVERYWHERE:
         host = "::1" if ":" in host else "127.0.0.1"
+    return Address(host, port)
+
+
+def _first_reasons(route: str, settings: Settings, numbers: Sequence[int]) -> str:
+    for number in numbers:
+        if reasons := _reasons(route, *health_address(settings, number)):
+            broker_id = settings["node.id"] + number * ID_STEP
+            return f"broker {broker_id}: {reasons}" if len(numbers) > 1 else reasons
+    return ""
+
+
+def _reasons(route: str, host: str, port: int) -> str:
     connection = http.client.HTTPConnection(host, port, timeout=RESPONSE_SECONDS_MAX)
     try:
         connection.request("GET", f"/health/{route}")
@@ -112,8 +140,16 @@ def _address(text: str) -> Address:
     return Address(host.strip("[]"), int(port))
 
 
+def _log(lines: int) -> str:
+    return run("journalctl", "--unit", UNIT, f"--lines={lines}", "--output=cat", "--no-pager")
+
+
 def _ended() -> OttlaError:
-    log = run("journalctl", "--unit", UNIT, "--lines=10", "--output=cat", "--no-pager")
+    log = _log(10)
+    if _BROKER_ENDED.search(log):  # the lines of the other brokers have displaced the cause
+        last_run = "".join(_BROKER_ENDED.split(_log(_LOG_LINES_MAX))[-2:])
+        causes = re.findall(r"^error: .*\n", last_run, re.MULTILINE)
+        log = "".join(one for one in causes if one not in log) + log
     state = "has ended"
     if re.search(r"^error: .* has the same node\.id", log, re.MULTILINE):
         # It would retry until the other node restarts, and then take its place with an empty disk.

@@ -14,30 +14,34 @@ from ottla.tools.deploy.plan import CONFIG_FOLDER, Settings, data_folders, writt
 
 UNIT: Final = "ottla.service"
 USER: Final = "ottla"
+MEMORY_PERCENT: Final = 90
+"""Several brokers divide this share of the machine. Without a limit, each would count on all."""
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
 _READ_ONLY: Final = ("/usr", "/etc")
 _HEADER: Final = "# Written by 'ottla deploy'. Put changes into a drop-in: systemctl edit ottla"
 
 
-def unit_text(settings: Settings) -> str:
+def unit_text(settings: Settings, brokers: int = 1) -> str:
     """The node waits for its own disks, but not for the archive: it can serve without that."""
     writable = "".join(
         f"BindPaths=-{_quoted(folder)}\n"
         for folder in written_folders(settings)
         if any(map(folder.is_relative_to, (*_HIDDEN, *_READ_ONLY)))
     )
+    options = "".join(f" {one}" for one in server_options(brokers))
+    memory = f"MemoryMax={MEMORY_PERCENT}%\n" if brokers > 1 else ""
     return f"""\
 {_HEADER}
 [Unit]
 Description=Ottla node {settings["node.id"]}
 Wants=network-online.target
 After=network-online.target remote-fs.target time-sync.target
-RequiresMountsFor={" ".join(map(_quoted, data_folders(settings)))}
+RequiresMountsFor={" ".join(map(_quoted, data_folders(settings, brokers)))}
 StartLimitIntervalSec=0
 
 [Service]
 Type=notify
-ExecStart=/usr/bin/env ottla-server --config {CONFIG_FOLDER}/node.toml
+ExecStart=/usr/bin/env ottla-server --config {CONFIG_FOLDER}/node.toml{options}
 ExecReload=/bin/sh -c "kill -HUP $MAINPID"
 Environment=OTTLA_SETTINGS_SHARED=true
 EnvironmentFile={CONFIG_FOLDER}/environment
@@ -52,7 +56,7 @@ RestartPreventExitStatus=2
 KillMode=mixed
 # The node replaces a child process that the kernel has ended.
 OOMPolicy=continue
-
+{memory}
 CapabilityBoundingSet=
 NoNewPrivileges=yes
 PrivateDevices=yes
@@ -70,12 +74,18 @@ WantedBy=multi-user.target
 """
 
 
-def drop_in_text(command: Sequence[str], program_folders: Iterable[Path]) -> str:
+def drop_in_text(command: Sequence[str], program_folders: Iterable[Path], brokers: int = 1) -> str:
     """Of a home folder, the service sees only `program_folders`, even if the home is private."""
-    start = " ".join(map(_quoted, [*command, "--config", f"{CONFIG_FOLDER}/node.toml"]))
+    words = [*command, "--config", f"{CONFIG_FOLDER}/node.toml", *server_options(brokers)]
+    start = " ".join(map(_quoted, words))
     lines = [_HEADER, "[Service]", "ExecStart=", f"ExecStart={start}"]
     lines += [f"BindReadOnlyPaths=-{_quoted(one)}" for one in program_folders if is_hidden(one)]
     return "\n".join(lines) + "\n"
+
+
+def server_options(brokers: int) -> list[str]:
+    """A single broker needs no supervising process."""
+    return ["--brokers", str(brokers)] if brokers > 1 else []
 
 
 def is_hidden(path: Path) -> bool:

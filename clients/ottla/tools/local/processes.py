@@ -120,10 +120,10 @@ def server_is_installed() -> bool:
     return found.returncode == 0
 
 
-def check_settings(settings_file: Path) -> str | None:
+def check_settings(settings_file: Path, *options: str) -> str | None:
     """Why the server rejects a settings file, in one sentence. None: it accepts the file."""
     checked = subprocess.run(
-        [*server_command(), "--check", "--config", str(settings_file)],
+        [*server_command(), "--check", "--config", str(settings_file), *options],
         capture_output=True,
         text=True,
         check=False,

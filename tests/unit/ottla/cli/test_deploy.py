@@ -9,7 +9,6 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from cryptography import x509
 
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
@@ -21,46 +20,17 @@ from ottla.tools.deploy import cluster_folder, preflight, service
 from ottla.tools.deploy.machine_folder import MachineFolder
 from ottla.tools.deploy.plan import Plan
 from ottla.tools.deploy.variables import parse_variables
+from tests.support.machine.cluster_folder import (
+    CLUSTER,
+    INIT,
+    certificate,
+    contents,
+    deploy_command,
+    machine,
+    revoked,
+)
 
-CLUSTER = Path("ottla-cluster")
-INIT = "init a.test b.test c.test"
-
-
-@pytest.fixture
-def deploy(ottla, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("OTTLA_CLUSTERS_FILE", str(tmp_path / "clusters.toml"))
-    monkeypatch.setattr(cluster_folder, "server_is_installed", lambda: False)
-    monkeypatch.setattr(service, "accepts_connections", lambda address: address.host == "a.test")
-
-    def run(line, *, refused=None):
-        before = contents()
-        done = ottla("deploy", *line.split())
-        assert bool(done.code) == bool(refused), done.errors
-        if refused:
-            assert refused in done.errors
-            assert "bug" not in done.errors
-            assert contents() == before
-        return done
-
-    return run
-
-
-def contents():
-    return {one: one.is_file() and one.read_bytes() for one in Path().rglob("*")}
-
-
-def machine(name):
-    return MachineFolder.read(CLUSTER / "machines" / name)
-
-
-def certificate(name):
-    return x509.load_pem_x509_certificate(machine(name).files["node.pem"])
-
-
-def revoked(name):
-    lists = CertificateFolder(CLUSTER / "machines" / name).revocation_lists()
-    return {entry.serial_number for one in lists for entry in one}
+deploy = pytest.fixture(deploy_command)
 
 
 def test_the_server_accepts_each_folder_without_a_warning(deploy):
@@ -237,7 +207,7 @@ def test_a_bad_copy_of_a_folder_is_refused(deploy):
     folders = CLUSTER / "machines"
     (folders / "a.test/node.key").write_text("")
     shutil.copytree(folders / "c.test", folders / "b.test/b.test")
-    for name, change in {"c.test": {"checksums": {"../x": ""}}, "d.test": {"version": 2}}.items():
+    for name, change in {"c.test": {"checksums": {"../x": ""}}, "d.test": {"version": 3}}.items():
         file = folders / name / "machine.json"
         file.write_text(json.dumps(json.loads(file.read_text()) | change))
     faults = {"a": "node.key", "b": "second copy", "c": "damaged", "d": "newer", "x": "has no"}
