@@ -79,6 +79,26 @@ def test_no_page_writes_the_path_of_ottla():
         assert ".venv/bin/ottla" not in page.read_text("utf-8"), page
 
 
+RELEASE_OR_LEVEL = re.compile(
+    r"(?<![\d.])0\.\d\.\d(?!\.?\d)"  # 0.3.0, but not a part of 10.0.0.1
+    r"|Ottla \d\.\d|\b0\.\d or (?:later|earlier|newer|older)"
+    r"|(?:metadata\.version`?|\blevel)(?: is)?(?: below)? \d\d"
+    r"|(?:earlier|older|previous) releases?",
+    re.IGNORECASE,
+)
+
+
+def test_only_the_page_on_upgrading_names_releases_and_levels():
+    """Generated pages quote the code, and the internals explain how to add a level."""
+    exempt = {DOCS / "operate/upgrading.md", *(DOCS / "internals").iterdir()}
+    exempt |= {DOCS / "reference" / name for name in (*PAGES, "measurements.md")}
+    assert RELEASE_OR_LEVEL.search((DOCS / "operate/upgrading.md").read_text("utf-8"))
+    for page in set(matching("README.md", "docs/**/*.md")) - exempt:
+        text = " ".join(page.read_text("utf-8").split())
+        without_figures = re.sub(r"<!-- (\w+) -->.*<!-- /\1 -->", "", text)
+        assert not RELEASE_OR_LEVEL.findall(without_figures), page
+
+
 def test_every_method_of_admin_is_listed():
     table = (DOCS / "develop/clients.md").read_text("utf-8").partition("| methods | for |")[2]
     listed = set(re.findall(r"`(\w+)`", table.partition("\n\n")[0]))
