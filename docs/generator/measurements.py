@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from docs.generator.plots import bar_chart
@@ -68,22 +69,23 @@ def _headlines(results: Results) -> list[Figure]:
 
 
 def _readme(results: Results, readme: str) -> str:
-    """Replace the text between `<!-- NAME -->` and `<!-- /NAME -->`."""
-    for name, figures in (
-        ("services", _figures(results, "services", "median", "p99")),
-        ("comparison", _headlines(results)),
-    ):
-        sources = {
-            f"Ottla {result.release} on {result.hardware}"
-            for result in results.values()
-            if any(one in figures for one in result.figures)
-        }
-        text = f"\n{figure_table(figures, ranges=False)}\n{'; '.join(sorted(sources))}.\n\n"
-        before, after = re.split(
-            rf"(?s)(?<=<!-- {name} -->\n).*(?=<!-- /{name} -->)", readme, maxsplit=1
-        )
-        readme = before + (text if figures else "") + after
-    return readme
+    """Replace the text between `<!-- comparison -->` and `<!-- /comparison -->`."""
+    headlines = _headlines(results)
+    services = [one for one in _figures(results, "services", "median") if one.kafka]
+    sources = {
+        f"Ottla {result.release} on {result.hardware}"
+        for result in results.values()
+        if any(one in result.figures for one in headlines + services)
+    }
+    rows = headlines + [
+        replace(one, row=f"median latency of 20 services, {one.row}", column="Ottla")
+        for one in services
+    ]
+    text = f"\n{figure_table(rows, ranges=False)}\n{'; '.join(sorted(sources))}.\n\n"
+    before, after = re.split(
+        r"(?s)(?<=<!-- comparison -->\n).*(?=<!-- /comparison -->)", readme, maxsplit=1
+    )
+    return before + (text if rows else "") + after
 
 
 def _campaigns(results: Results) -> str:

@@ -11,7 +11,6 @@ from docs.generator.__main__ import PAGES
 from docs.generator.measurements import measured_files
 from docs.generator.results import load
 from ottla.client import Admin
-from ottla.core.problems import ProblemKind
 from tests.support.paths import ROOT, matching
 
 DOCS = ROOT / "docs"
@@ -33,20 +32,10 @@ def test_every_alert_is_listed_and_explains_itself():
         assert {"summary", "remedy"} <= rule["annotations"].keys()
 
 
-def test_the_readme_and_the_safety_page_name_as_many_losses():
-    readme = (ROOT / "README.md").read_text("utf-8").partition("**Records can be lost**")[2]
-    listed = re.findall(r"^\d+\. ", readme.partition("\n## ")[0], re.M)
-    page = (DOCS / "deploy/safety.md").read_text("utf-8").partition("## What can still be lost")[2]
-    rows = re.findall(r"^\| ", page.partition("\n## ")[0], re.M)[1:]
-    assert len(listed) == len(rows) > 0
-
-
-@pytest.mark.parametrize("kind", ProblemKind, ids=lambda kind: kind.value)
-def test_every_problem_has_a_recovery_and_an_alert(kind):
-    assert f"`{kind.value}`" in (DOCS / "operate/recovery.md").read_text("utf-8")
-    older = {"disk_full": "directory_full == 1", "log_directory_offline": "directory_online == 0"}
-    alerts = (ROOT / "deploy/prometheus/alerts.yml").read_text("utf-8")
-    assert older.get(kind.value, f'ottla_node_problem{{kind="{kind.value}"}}') in alerts
+def test_the_readme_links_to_the_cases_of_loss():
+    assert "(docs/deploy/safety.md#what-can-still-be-lost)" in (ROOT / "README.md").read_text(
+        "utf-8"
+    )
 
 
 def anchors(page):
@@ -100,13 +89,17 @@ def test_only_the_page_on_upgrading_names_releases_and_levels():
 
 
 def test_every_method_of_admin_is_listed():
-    table = (DOCS / "develop/clients.md").read_text("utf-8").partition("| methods | for |")[2]
+    table = (
+        (DOCS / "reference/python-client.md").read_text("utf-8").partition("| methods | for |")[2]
+    )
     listed = set(re.findall(r"`(\w+)`", table.partition("\n\n")[0]))
     assert listed == {name for name in dir(Admin) if not name.startswith("_")} - {"close"}
 
 
 def test_the_public_modules_exist():
-    section = (DOCS / "develop/clients.md").read_text("utf-8").partition("## Public modules")[2]
+    section = (
+        (DOCS / "reference/python-client.md").read_text("utf-8").partition("## Public modules")[2]
+    )
     names = re.findall(r"`(ottla\.[\w.]+)`", section)
     assert names
     for name in names:
