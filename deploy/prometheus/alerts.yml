@@ -4,6 +4,7 @@
 # An ordinary rolling restart sets off none of them. What grew is counted as `x - min_over_time(x[…])`
 # since increase() extrapolates (4 events can be reported as 5) and counts a restart's first events.
 # No rule depends on the name of the scrape job.
+# `procedure` is the section of the manual to follow, as a path in Ottla's repository.
 groups:
   - name: ottla
     rules:
@@ -17,6 +18,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           remedy: "Look at its process and its log; 'ottla doctor' says what its clients see. If the node left for good, remove it from the targets."
+          procedure: "docs/operate/recovery.md#a-node-is-down"
 
       - alert: OttlaPartitionOffline
         expr: max(ottla_controller_partitions_offline) > 0
@@ -25,6 +27,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have no leader: nothing can be written to or read from them"
           remedy: "Start the brokers that hold their replicas; 'ottla doctor' names them."
+          procedure: "docs/operate/recovery.md#a-partition-has-no-leader"
 
       - alert: OttlaPartitionUnderMinIsr
         expr: sum by (instance) (ottla_partitions_under_min_isr) > 0
@@ -33,6 +36,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions led by {{ $labels.instance }} refuse acks=all: fewer replicas in sync than min.insync.replicas"
           remedy: "Bring the missing replicas back: a broker is down, slow, or has a full disk."
+          procedure: "docs/operate/recovery.md#replicas-are-not-in-sync"
 
       - alert: OttlaPartitionUnderReplicated
         expr: sum by (instance) (ottla_partitions_under_replicated) > 0
@@ -40,7 +44,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions led by {{ $labels.instance }} have replicas that are not in sync"
-          remedy: "A follower is down, cut off, slow, or has a bad disk: run 'ottla doctor', and see docs/operate/troubleshooting.md."
+          remedy: "A follower is down, cut off, slow, or has a bad disk: run 'ottla doctor'."
+          procedure: "docs/operate/recovery.md#replicas-are-not-in-sync"
 
       - alert: OttlaNoActiveController
         # Before the first node of a new cluster answers there is nothing to report.
@@ -50,6 +55,7 @@ groups:
         annotations:
           summary: "No controller is active: leaders cannot move, topics cannot be made"
           remedy: "A majority of the controllers must be up and reach each other; 'ottla quorum describe'."
+          procedure: "docs/operate/recovery.md#no-controller-is-active"
 
       - alert: OttlaBrokerFenced
         expr: max(ottla_controller_brokers{state="fenced"}) > 0
@@ -58,6 +64,7 @@ groups:
         annotations:
           summary: "{{ $value }} brokers are fenced: the controller does not hear them"
           remedy: "Start them again, or remove those that are gone for good."
+          procedure: "docs/operate/recovery.md#a-node-is-down"
 
       - alert: OttlaIsrFlapping
         # Shrinks for each replica: a restart of every broker is one.
@@ -70,6 +77,7 @@ groups:
         annotations:
           summary: "Replicas of {{ $labels.topic }} leave the in-sync replicas and come back, again and again"
           remedy: "A broker or the network between brokers is overloaded: see event loop lag, lag of followers, disks."
+          procedure: "docs/operate/recovery.md#replicas-are-not-in-sync"
 
       - alert: OttlaLogDirectoryOffline
         expr: ottla_log_directory_online == 0
@@ -77,6 +85,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} has failed"
           remedy: "Replace it and restart the broker; its replicas are made again."
+          procedure: "docs/operate/recovery.md#a-disk-has-failed"
 
       - alert: OttlaLogDirectoryFull
         expr: ottla_log_directory_full == 1
@@ -85,6 +94,7 @@ groups:
         annotations:
           summary: "{{ $labels.directory }} on {{ $labels.instance }} accepts no appends: its disk is full"
           remedy: "Shorten a retention with 'ottla config set', or run 'ottla topic delete --purge'; 'ottla doctor' names the largest topics. Appends continue by themselves."
+          procedure: "docs/operate/recovery.md#a-disk-is-full"
 
       - alert: OttlaLogDirectoryMissing
         expr: ottla_node_problem{kind="directory_missing"} == 1
@@ -93,6 +103,7 @@ groups:
         annotations:
           summary: "Partitions on {{ $labels.instance }} have no leader: a broker started with an empty, replaced or old log directory"
           remedy: "Stop that broker, mount its disk and start it. If the disk is lost for good, 'ottla leader elect --unclean' accepts the loss."
+          procedure: "docs/operate/recovery.md#partitions-have-no-leader-after-a-restart"
 
       - alert: OttlaLogDamaged
         expr: ottla_node_problem{kind="log_damaged"} == 1
@@ -101,6 +112,7 @@ groups:
         annotations:
           summary: "Partitions have no leader: their logs on {{ $labels.instance }} are damaged or were removed"
           remedy: "Start the brokers of the other replicas, or put the folders back. Otherwise 'ottla leader elect --unclean' accepts the loss."
+          procedure: "docs/operate/recovery.md#the-only-copy-of-a-partition-is-damaged"
 
       - alert: OttlaUnknownQuorum
         expr: ottla_node_problem{kind="unknown_quorum"} == 1
@@ -109,6 +121,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports controllers that do not know a broker's data: their metadata is new or old"
           remedy: "Start the controllers with their old metadata folders. If those are lost, run 'ottla recover brokers'."
+          procedure: "docs/operate/recovery.md#brokers-do-not-join-new-controllers"
 
       - alert: OttlaNoQuorum
         expr: ottla_node_problem{kind="no_quorum"} == 1
@@ -117,6 +130,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} finds no active controller"
           remedy: "Start a majority of the controllers. If their disks are lost for good, run 'ottla recover controller' or 'ottla recover brokers'."
+          procedure: "docs/operate/recovery.md#no-controller-is-active"
 
       - alert: OttlaControllerStuck
         expr: ottla_node_problem{kind="controller_stuck"} == 1
@@ -125,6 +139,7 @@ groups:
         annotations:
           summary: "The metadata disk or the quorum thread of {{ $labels.instance }} makes no progress"
           remedy: "Check the disk of metadata.log.dir. If it is lost, run 'ottla quorum remove-voter' and add a new controller."
+          procedure: "docs/operate/recovery.md#a-controller-is-stuck"
 
       - alert: OttlaOutOfDescriptors
         expr: ottla_node_problem{kind="out_of_descriptors"} == 1
@@ -133,6 +148,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no file descriptors left for logs or connections"
           remedy: "Raise its limit (ulimit -n), or stop the client that leaks connections; 'ottla doctor' names the numbers."
+          procedure: "docs/operate/recovery.md#too-many-open-files"
 
       - alert: OttlaNotAVoter
         expr: ottla_node_problem{kind="not_a_voter"} == 1
@@ -141,6 +157,7 @@ groups:
         annotations:
           summary: "The controller {{ $labels.instance }} runs, but is no voter of the quorum"
           remedy: "Start it with --join, and run the 'ottla quorum add-voter' command that its /health/ready shows."
+          procedure: "docs/operate/recovery.md#a-controller-is-not-a-voter"
 
       - alert: OttlaCertificateRefused
         expr: ottla_node_problem{kind="certificate_refused"} == 1
@@ -149,6 +166,7 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} does not cover a name that it advertises"
           remedy: "Replace the certificate, or correct advertised.listeners; /health/ready names the host."
+          procedure: "docs/operate/recovery.md#clients-refuse-a-brokers-certificate"
 
       - alert: OttlaMetadataRemoved
         expr: ottla_node_problem{kind="metadata_removed"} == 1
@@ -157,6 +175,7 @@ groups:
         annotations:
           summary: "The metadata folder of {{ $labels.instance }} was removed while it runs"
           remedy: "Replace the controller; if a majority has lost its folder, run 'ottla recover brokers'."
+          procedure: "docs/operate/recovery.md#the-folder-of-a-running-controller-is-gone"
 
       - alert: OttlaDuplicateNodeId
         expr: ottla_node_problem{kind="duplicate_node_id"} == 1
@@ -164,6 +183,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports two processes with the same node.id"
           remedy: "Stop one of them, and give it a node.id and folders of its own; 'ottla doctor' names their addresses."
+          procedure: "docs/operate/recovery.md#a-new-node-is-refused-the-same-nodeid"
 
       - alert: OttlaForeignController
         expr: ottla_node_problem{kind="foreign_controller"} == 1
@@ -172,6 +192,7 @@ groups:
         annotations:
           summary: "A controller address of {{ $labels.instance }} leads to another cluster"
           remedy: "Correct controller.quorum.bootstrap.servers, or stop that controller; 'ottla doctor' names the address."
+          procedure: "docs/operate/recovery.md#a-controller-address-leads-to-another-cluster"
 
       - alert: OttlaBrokerUnreachable
         expr: ottla_node_problem{kind="broker_unreachable"} == 1
@@ -180,6 +201,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot replicate with a broker that is alive"
           remedy: "Check the network and the firewall between their internal listeners; 'ottla doctor' names the address."
+          procedure: "docs/operate/recovery.md#two-brokers-cannot-reach-each-other"
 
       - alert: OttlaDiskSlow
         expr: ottla_node_problem{kind="disk_slow"} == 1
@@ -188,6 +210,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a slow disk"
           remedy: "Look for its fault or its load with 'dmesg' and 'iostat -x 1'; 'ottla doctor' names the directory."
+          procedure: "docs/operate/recovery.md#a-disk-is-slow"
 
       - alert: OttlaRecordsDamaged
         expr: ottla_node_problem{kind="records_damaged"} == 1
@@ -196,6 +219,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has damaged records that it cannot repair"
           remedy: "Start the brokers of the other replicas; 'ottla doctor' names the offsets, and the command that gives them up."
+          procedure: "docs/operate/damage.md#records-have-no-intact-copy"
 
       - alert: OttlaDiskDamagesData
         expr: ottla_node_problem{kind="disk_damages_data"} == 1
@@ -203,6 +227,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a disk that keeps damaging data"
           remedy: "Run 'ottla scrub', and replace the disk; 'ottla doctor' names the directory."
+          procedure: "docs/operate/damage.md#a-disk-keeps-damaging-data"
 
       - alert: OttlaScrubOverdue
         expr: ottla_node_problem{kind="scrub_overdue"} == 1
@@ -210,6 +235,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has data that no scrub has checked in time"
           remedy: "'ottla doctor' names the cause, and 'ottla scrub status' shows the progress."
+          procedure: "docs/operate/damage.md#a-scrub-is-overdue"
 
       - alert: OttlaBytesSetAside
         expr: ottla_node_problem{kind="bytes_set_aside"} == 1
@@ -217,6 +243,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cut damaged bytes off a log at its start"
           remedy: "Check that the partition had another in-sync replica; then delete the files that 'ottla doctor' names."
+          procedure: "docs/operate/damage.md#a-start-has-set-bytes-aside"
 
       - alert: OttlaCompactionWaits
         expr: ottla_node_problem{kind="compaction_waits"} == 1
@@ -224,6 +251,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps deleted keys for a replica that is absent or does not compact"
           remedy: "Start the broker that 'ottla doctor' names, or move its replicas."
+          procedure: "docs/operate/recovery.md#compaction-waits-for-a-replica"
 
       - alert: OttlaHealingBlocked
         expr: ottla_node_problem{kind="healing_blocked"} == 1
@@ -232,6 +260,7 @@ groups:
         annotations:
           summary: "The controller {{ $labels.instance }} cannot replace a dead broker's replicas, or fill a new broker"
           remedy: "Run 'ottla healing status', which names the cause and the remedy."
+          procedure: "docs/operate/healing.md#healing-is-blocked"
 
       - alert: OttlaMoveBlocked
         expr: ottla_node_problem{kind="move_blocked"} == 1
@@ -240,6 +269,7 @@ groups:
         annotations:
           summary: "The controller {{ $labels.instance }} cannot finish a reassignment, a drain or another goal"
           remedy: "Run 'ottla reassign status', which names the cause and the remedy."
+          procedure: "docs/operate/moving.md#why-a-move-waits"
 
       - alert: OttlaClockDiffers
         expr: ottla_node_problem{kind="clock_differs"} == 1
@@ -248,6 +278,7 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} or of a controller differs from the cluster's time"
           remedy: "Synchronize the clock of the node that 'ottla doctor' names."
+          procedure: "docs/operate/recovery.md#a-clock-is-wrong-or-has-jumped"
 
       - alert: OttlaClockUnconfirmed
         expr: ottla_node_problem{kind="clock_unconfirmed"} == 1
@@ -256,6 +287,7 @@ groups:
         annotations:
           summary: "The time has jumped, and {{ $labels.instance }} will delete by the new time within a day"
           remedy: "If the controller's clock is wrong, correct it. Otherwise run 'ottla clock confirm'."
+          procedure: "docs/operate/recovery.md#a-clock-is-wrong-or-has-jumped"
 
       - alert: OttlaLogSetAside
         expr: ottla_node_problem{kind="log_set_aside"} == 1
@@ -263,6 +295,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a folder ending in -diverged, with records that its partition lacks"
           remedy: "'ottla log replay' writes them to a topic; then delete the folder."
+          procedure: "docs/operate/recovery.md#a-folder-ends-in--diverged"
 
       - alert: OttlaUnknownLogs
         expr: ottla_node_problem{kind="unknown_logs"} == 1
@@ -271,6 +304,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has logs of topics that the metadata does not know"
           remedy: "'ottla recover brokers' adopts them; delete the folders only if the records are not needed."
+          procedure: "docs/operate/recovery.md#a-broker-reports-unknown-logs"
 
       - alert: OttlaUndeletedLogMissing
         expr: ottla_node_problem{kind="undeleted_log_missing"} == 1
@@ -279,6 +313,7 @@ groups:
         annotations:
           summary: "An undeleted topic has partitions without a leader, and {{ $labels.instance }} lacks their folders"
           remedy: "Start the brokers that are down. If all run, 'ottla leader elect --unclean' accepts the loss."
+          procedure: "docs/operate/recovery.md#a-topic-was-deleted-by-mistake"
 
       - alert: OttlaMemoryShort
         expr: ottla_node_problem{kind="memory_short"} == 1
@@ -287,6 +322,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is near its memory limit, and slows or refuses clients"
           remedy: "Raise the memory limit, or add brokers; 'ottla doctor' shows the use."
+          procedure: "docs/operate/recovery.md#memory-is-short"
 
       - alert: OttlaTooManyProducers
         expr: ottla_node_problem{kind="too_many_producers"} == 1
@@ -295,6 +331,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} remembers so many producers that it is near its limit"
           remedy: "Reuse producers, or shorten producer.id.expiration.ms with 'ottla config set'; 'ottla doctor' names the topics."
+          procedure: "docs/operate/recovery.md#too-many-producers"
 
       - alert: OttlaArchiveBehind
         expr: ottla_node_problem{kind="archive_behind"} == 1
@@ -303,6 +340,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot bring the archive up to date, so retention keeps records"
           remedy: "'ottla backup status' names the cause. Mend it before the disks are full."
+          procedure: "docs/operate/recovery.md#the-archive-is-behind"
 
       - alert: OttlaArchiveForeign
         expr: ottla_node_problem{kind="archive_foreign"} == 1
@@ -311,6 +349,7 @@ groups:
         annotations:
           summary: "The archive of {{ $labels.instance }} belongs to another cluster: nothing is backed up"
           remedy: "Give each cluster its own ottla.archive.url, or run 'ottla restore'."
+          procedure: "docs/operate/recovery.md#the-archive-belongs-to-another-cluster"
 
       - alert: OttlaRestoreStalled
         expr: ottla_node_problem{kind="restore_stalled"} == 1
@@ -319,6 +358,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot build the log of a restored partition"
           remedy: "'ottla doctor' names the partition and the cause. Mend it, and the restore continues."
+          procedure: "docs/operate/recovery.md#a-restore-is-stalled"
 
       - alert: OttlaArchiveDamaged
         expr: ottla_node_problem{kind="archive_damaged"} == 1
@@ -327,6 +367,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found a missing or damaged object in the archive"
           remedy: "Check that all brokers see the same archive, and run 'ottla backup verify'."
+          procedure: "docs/operate/recovery.md#the-archive-is-damaged"
 
       # One broker reports for all links, and another one takes over when it stops.
       - alert: OttlaMirrorStopped
@@ -336,6 +377,7 @@ groups:
         annotations:
           summary: "A mirrored topic has stopped following its source"
           remedy: "'ottla mirror status' names the topic, the reason and the remedy."
+          procedure: "docs/operate/recovery.md#a-mirror-does-not-follow-its-source"
 
       - alert: OttlaMirrorBehind
         expr: max by (kind) (ottla_node_problem{kind="mirror_behind"}) == 1
@@ -344,6 +386,7 @@ groups:
         annotations:
           summary: "A mirror link fails, is paused or lags: a failover would lose records"
           remedy: "'ottla mirror status' names the cause. Mend it before the source's retention removes records."
+          procedure: "docs/operate/recovery.md#a-mirror-does-not-follow-its-source"
 
       - alert: OttlaMirrorSourceWritten
         expr: max by (kind) (ottla_node_problem{kind="mirror_source_written"}) == 1
@@ -352,6 +395,7 @@ groups:
         annotations:
           summary: "The source of a promoted topic has records that this cluster lacks"
           remedy: "Stop the producers that 'ottla mirror status' names, and copy their records."
+          procedure: "docs/operate/recovery.md#a-mirror-does-not-follow-its-source"
 
       - alert: OttlaRestorePointOld
         expr: >-
@@ -362,6 +406,7 @@ groups:
         annotations:
           summary: "The latest restore point is {{ $value | humanizeDuration }} old"
           remedy: "A restore would lose all later records. 'ottla backup status' names the cause."
+          procedure: "docs/operate/recovery.md#the-archive-is-behind"
 
       - alert: OttlaArchiveErrors
         expr: ottla_archive_errors_total - min_over_time(ottla_archive_errors_total[10m]) > 20
@@ -370,6 +415,7 @@ groups:
         annotations:
           summary: "{{ $value }} requests of {{ $labels.instance }} to the archive failed in 10 minutes"
           remedy: "Check the store, its rate limits and the broker's credentials. The broker's log has the errors."
+          procedure: "docs/operate/recovery.md#the-archive-is-behind"
 
       - alert: OttlaDiskFillsUp
         expr: >-
@@ -380,6 +426,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} is full in four hours if it goes on like this"
           remedy: "Make room, or shorten the retention of the topics that grow."
+          procedure: "docs/operate/recovery.md#a-disk-is-full"
 
       - alert: OttlaFollowerLags
         expr: max by (follower) (ottla_follower_lag_max_records) > 100000
@@ -388,6 +435,7 @@ groups:
         annotations:
           summary: "Broker {{ $labels.follower }} is {{ $value }} records behind a leader"
           remedy: "Its disk, CPU or network is too slow, or a catch-up is throttled."
+          procedure: "docs/operate/recovery.md#replicas-are-not-in-sync"
 
       - alert: OttlaGroupLags
         expr: >-
@@ -399,6 +447,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and falls behind further"
           remedy: "Add consumers (up to the number of partitions) or make them faster; 'ottla group describe'."
+          procedure: "docs/operate/troubleshooting.md#why-does-a-group-lag"
 
       - alert: OttlaShareGroupLags
         # Each broker reports the lag in some of the partitions.
@@ -411,6 +460,7 @@ groups:
         annotations:
           summary: "Share group {{ $labels.group }} has {{ $value }} unfinished records in {{ $labels.topic }}, and their number grows"
           remedy: "Add workers or make them faster; 'ottla group describe'."
+          procedure: "docs/operate/troubleshooting.md#a-queue-grows"
 
       - alert: OttlaShareGroupStalls
         # The counter is absent if no worker has fetched since the broker started, hence `unless`.
@@ -423,6 +473,7 @@ groups:
         annotations:
           summary: "Records wait in {{ $labels.topic }}, and share group {{ $labels.group }} accepts none"
           remedy: "Its workers are down, hang or fail; 'ottla group describe' shows them. Delete the group if it is not used."
+          procedure: "docs/operate/troubleshooting.md#a-queue-grows"
 
       - alert: OttlaShareDeliveryLimitReached
         expr: >-
@@ -434,6 +485,7 @@ groups:
         annotations:
           summary: "Share group {{ $labels.group }} gave up {{ $value }} records of {{ $labels.topic }} at the delivery limit"
           remedy: "Workers fail on these records, or need longer than share.record.lock.duration.ms. If the group has a dead letter topic, it names the records."
+          procedure: "docs/operate/troubleshooting.md#a-queue-gives-records-up"
 
       - alert: OttlaDeadLettersSkipped
         expr: >-
@@ -443,6 +495,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gave up {{ $value }} records without writing their dead letters"
           remedy: "The dead letter topic is missing or refuses them. The broker's log names the group and the reason."
+          procedure: "docs/operate/troubleshooting.md#a-queue-gives-records-up"
 
       - alert: OttlaBrokerSaturated
         # A busy broker serves more in larger batches. It needs help once requests also wait.
@@ -454,6 +507,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is {{ $value | humanizePercentage }} busy, and delays requests"
           remedy: "'ottla doctor' names the busiest clients, and whether CPU is lacking. Raise linger.ms of producers, set a quota, or add brokers."
+          procedure: "docs/operate/recovery.md#a-broker-is-overloaded"
 
       - alert: OttlaEventLoopStalls
         # A node may stall while it starts: its first five minutes do not count.
@@ -464,6 +518,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} stood still for half a second or longer"
           remedy: "Its machine is overloaded, pauses it, or swaps; its log has the times."
+          procedure: "docs/operate/recovery.md#a-broker-is-overloaded"
 
       - alert: OttlaNodeNotReady
         expr: ottla_node_ready == 0
@@ -472,6 +527,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is up, and not ready"
           remedy: "/health/ready on it names the reasons."
+          procedure: "docs/operate/recovery.md#a-node-is-not-ready"
 
       - alert: OttlaTransactionHangs
         # Coordinators end a transaction after transaction.max.timeout.ms at the latest: 900 s, unless
@@ -484,6 +540,7 @@ groups:
         annotations:
           summary: "A transaction is open for {{ $value | humanizeDuration }}: readers of committed records wait for it"
           remedy: "'ottla txn find-hanging' and 'ottla txn list' name it."
+          procedure: "docs/develop/clients.md#a-transaction-that-stays-open"
 
       - alert: OttlaUnexpectedErrors
         expr: >-
@@ -493,6 +550,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} met faults of its own while it served requests"
           remedy: "Its log has the tracebacks: please report them."
+          procedure: "docs/operate/recovery.md#a-node-reports-unexpected-errors"
 
       - alert: OttlaCertificateExpires
         expr: ottla_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -500,6 +558,7 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} for {{ $labels.purpose }} expires in less than 14 days"
           remedy: "Replace its files. The node reads them within seconds, without a restart."
+          procedure: "docs/operate/recovery.md#a-certificate-expires"
 
       - alert: OttlaAuthenticationsFail
         # A program that keeps trying with a wrong password fails twice a second on each broker.
@@ -509,3 +568,4 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} clients per second fail to authenticate on {{ $labels.instance }}"
           remedy: "Many programs have a wrong password, or somebody guesses passwords: the log of the node has their addresses."
+          procedure: "docs/operate/troubleshooting.md#many-logins-fail"

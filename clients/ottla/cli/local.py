@@ -233,6 +233,8 @@ def doctor(
         out = console()
         for finding in diagnosis.findings:
             out.print(f"[red]✗[/red] {escape(str(finding))}.", soft_wrap=True)
+            if finding.procedure:
+                out.print(f"  [dim]See {finding.procedure}[/dim]", soft_wrap=True)
         if diagnosis.healthy:
             summary = all_is_well(facts, has_risks=lacks_required(diagnosis))
             out.print(f"[green]✓[/green] {summary}", soft_wrap=True)

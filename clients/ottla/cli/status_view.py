@@ -203,7 +203,9 @@ def status_json(seen: ClusterStatus) -> dict[str, Any]:
 
 def finding_json(finding: Finding) -> dict[str, str]:
     check = {"check": finding.check} if finding.check else {}
-    return {"problem": finding.problem, "remedy": with_cluster(finding.remedy), **check}
+    procedure = {"procedure": finding.procedure} if finding.procedure else {}
+    remedy = with_cluster(finding.remedy)
+    return {"problem": finding.problem, "remedy": remedy, **check, **procedure}
 
 
 def all_is_well(facts: ClusterFacts, *, has_risks: bool = False) -> str:

@@ -2,7 +2,7 @@
 
 A part of a node has a method `problems`, which yields a `Problem` as long as the state lasts. The
 node logs each one, and reports it at /health/ready and as the metric `ottla_node_problem`. Each
-kind has an alert in deploy/prometheus/alerts.yml and a section in docs/operate/recovery.md.
+kind has an alert in deploy/prometheus/alerts.yml and a link in tools/local/procedures.py.
 """
 
 from __future__ import annotations

@@ -113,7 +113,8 @@ def test_the_life_of_a_cluster(user: User) -> None:
     stopped = user.ottla("doctor")
     assert (stopped.code, stopped.output) == (
         1,
-        "✗ the cluster is stopped; start it with 'ottla up'.\n",
+        "✗ the cluster is stopped; start it with 'ottla up'.\n"
+        "  See docs/operate/recovery.md#a-node-is-down\n",
     )
     assert "the cluster is stopped; start it with 'ottla up'" in user.ottla("status").error
     assert "no cluster answers" in user.ottla("topic", "list").error

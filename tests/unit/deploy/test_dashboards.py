@@ -67,7 +67,7 @@ def test_alerts_are_promql_of_metrics_that_there_are_and_say_what_helps(
     promql_parser.parse(rule["expr"])
     assert set(re.findall(r"\bottla_[a-z0-9_]+", rule["expr"])) <= known_names()
     assert rule["labels"]["severity"] in ("critical", "warning")
-    assert set(rule["annotations"]) == {"summary", "remedy"}
+    assert set(rule["annotations"]) == {"summary", "remedy", "procedure"}
 
 
 def test_panels_do_not_overlap() -> None:

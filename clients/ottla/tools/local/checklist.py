@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ottla.core.problems import NAMES_MAX, named
+from ottla.tools.local import procedures
 from ottla.tools.local.doctor import ClusterFacts, Diagnosis, Finding, backup_hints, machine_of
 from ottla.tools.local.reachability import is_loopback
 
@@ -241,14 +242,17 @@ def with_checklist(diagnosis: Diagnosis, facts: ClusterFacts, *, is_production: 
     required = findings if is_production else hints
     checks = CHECKS if is_production else _fitting_checks(facts)
     for check in checks:
-        found = (replace(one, check=check.name) for one in check.find(facts))
+        found = (
+            replace(one, check=check.name, procedure=one.procedure or procedures.CHECKLIST)
+            for one in check.find(facts)
+        )
         (required if check.is_required else hints).extend(found)
     if facts.unread and checks == CHECKS:
         problem = f"the checklist is not checked for {', '.join(facts.unread)}"
         remedy = (
             "it needs Ottla 0.4, and Describe and DescribeConfigs on the cluster and all topics"
         )
-        required.append(Finding(problem, remedy))
+        required.append(Finding(problem, remedy, procedure=procedures.CHECKLIST))
     return Diagnosis(findings, hints)
 
 

@@ -15,6 +15,7 @@ from ottla.core.host import HostReport
 from ottla.core.load import WINDOW_SECONDS, BrokerLoad
 from ottla.core.problems import NAMES_MAX, ProblemKind, named
 from ottla.core.reassignment.throttles import LISTS, RATES, entries_of
+from ottla.tools.local import procedures
 from ottla.tools.local.reachability import (
     DialFailure,
     explain_advertised,
@@ -134,6 +135,8 @@ class Finding:
     remedy: str
     check: str | None = field(default=None, compare=False)
     """The name of the unmet item of the checklist (checklist.py)."""
+    procedure: str | None = field(default=None, compare=False)
+    """The section of the manual to follow (procedures.py)."""
 
     def __str__(self) -> str:
         return f"{self.problem}; {self.remedy}"
@@ -164,27 +167,30 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
 
 def _nodes(facts: ClusterFacts) -> Iterator[Finding]:
     if facts.nodes and not any(node.process_alive for node in facts.nodes):
-        yield Finding("the cluster is stopped", "start it with 'ottla up'")
+        yield Finding(
+            "the cluster is stopped", "start it with 'ottla up'", procedure=procedures.NODE_DOWN
+        )
         return
     for node in facts.nodes:
         if not node.process_alive:
             yield Finding(
                 node.why_ended or f"node {node.node_id} does not run",
                 "start it again with 'ottla up --detach'; its data is kept",
+                procedure=procedures.NODE_DOWN,
             )
 
 
 def _reported(facts: ClusterFacts) -> Iterator[Finding]:
-    nodes: dict[tuple[str, str], dict[str, None]] = {}
+    nodes: dict[tuple[str, str, str], dict[str, None]] = {}
     known = (address.controller_id for address in facts.addresses)
     active_id = next((one for one in known if one is not None), None)
     for problem in facts.problems:
         remedy = problem.remedy
         if problem.kind == ProblemKind.NO_QUORUM.value and active_id is not None:
             remedy = f"controller {active_id} is active for other nodes: repair the network to it"
-        nodes.setdefault((problem.cause, remedy), {})[problem.node] = None
-    for (cause, remedy), names in nodes.items():
-        yield Finding(f"{', '.join(names)}: {cause}", remedy)
+        nodes.setdefault((problem.kind, problem.cause, remedy), {})[problem.node] = None
+    for (kind, cause, remedy), names in nodes.items():
+        yield Finding(f"{', '.join(names)}: {cause}", remedy, procedure=procedures.for_kind(kind))
 
 
 def _has(facts: ClusterFacts, *kinds: ProblemKind) -> bool:
@@ -202,7 +208,9 @@ def _addresses(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         if address.failure is DialFailure.REFUSED_CLIENT:
             yield Finding(
-                address.error, "name your user with --user, or the cluster with --cluster"
+                address.error,
+                "name your user with --user, or the cluster with --cluster",
+                procedure=procedures.CANNOT_CONNECT,
             )
             continue
         explained = None
@@ -215,7 +223,8 @@ def _addresses(facts: ClusterFacts) -> Iterator[Finding]:
                 )
             )
         if explained is not None:
-            yield Finding(*explained)
+            problem, remedy = explained
+            yield Finding(problem, remedy, procedure=procedures.CANNOT_CONNECT)
         else:
             who = (
                 f"broker {address.broker_id} advertises {address.address}, which"
@@ -238,7 +247,11 @@ def _addresses(facts: ClusterFacts) -> Iterator[Finding]:
                 )
             else:
                 remedy = "start the broker, or correct its advertised.listeners"
-            yield Finding(f"{who} does not answer ({address.error})", remedy)
+            yield Finding(
+                f"{who} does not answer ({address.error})",
+                remedy,
+                procedure=procedures.CANNOT_CONNECT,
+            )
 
 
 def _views(facts: ClusterFacts) -> Iterator[Finding]:
@@ -248,6 +261,7 @@ def _views(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             f"the addresses belong to {len(clusters)} clusters ({', '.join(sorted(clusters))})",
             "name the brokers of one cluster with --bootstrap",
+            procedure=procedures.CANNOT_CONNECT,
         )
         return
     is_explained = _has(facts, ProblemKind.CONTROLLER_STUCK, *_NOT_REGISTERED)
@@ -255,6 +269,7 @@ def _views(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             "no broker knows an active controller, so nothing can be created or elected",
             "start the controllers again: a majority of them must run",
+            procedure=procedures.NO_CONTROLLER,
         )
     everyone = frozenset().union(*(address.brokers_seen for address in responding))
     for address in responding:
@@ -263,12 +278,14 @@ def _views(facts: ClusterFacts) -> Iterator[Finding]:
             yield Finding(
                 f"{address.address} does not see broker {', '.join(map(str, sorted(unseen)))}",
                 "its metadata lags: wait a few seconds; if it still lags, restart that broker",
+                procedure=procedures.NODE_NOT_READY,
             )
     alive = {node.node_id for node in facts.nodes if node.process_alive}
     for node_id in [] if is_explained else sorted(alive - everyone):
         yield Finding(
             f"node {node_id} runs but is not part of the cluster yet",
             f"wait a few seconds; if this does not change, 'ottla logs {node_id}' says why",
+            procedure=procedures.NODE_NOT_READY,
         )
 
 
@@ -278,6 +295,7 @@ def _voters(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             f"controller {node_id} does not respond to the active controller",
             f"start it, or read its log; if it is gone, run 'ottla quorum remove-voter {node_id}'",
+            procedure=procedures.NODE_DOWN,
         )
 
 
@@ -300,22 +318,27 @@ def _partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Find
                 f"start broker {stopped}, which has the data; if that is impossible, 'ottla leader "
                 "elect --unclean' accepts the loss"
             )
-            yield Finding(f"{_named(offline)} without a leader", remedy)
+            yield Finding(
+                f"{_named(offline)} without a leader", remedy, procedure=procedures.NO_LEADER
+            )
         elif not _has(facts, ProblemKind.DIRECTORY_MISSING, ProblemKind.LOG_DAMAGED):
             yield Finding(
                 f"{_named(offline)} without a leader, although all brokers with a replica run",
                 f"the log of broker {' or '.join(map(str, members))} says why",
+                procedure=procedures.NO_LEADER,
             )
     if under_min:
         yield Finding(
             f"{_named(under_min)} with fewer in-sync replicas than min.insync.replicas, so "
             "writes with acks=all are refused",
             _start_or_check(facts, under_min),
+            procedure=procedures.NOT_IN_SYNC,
         )
     if behind:
         yield Finding(
             f"{_named(behind)} with a replica that is not in sync",
             f"if it does not catch up by itself, check {_missing(behind)}",
+            procedure=procedures.NOT_IN_SYNC,
         )
 
 
@@ -342,7 +365,11 @@ def _shared_machines(facts: ClusterFacts) -> Iterator[Finding]:
         remedy = f"{needed} replicas need {needed} machines: add one, then {remedy}"
     elif len(racks) > machines or len({rack for _, rack in racks}) < needed:
         remedy = f"give the brokers of each machine a broker.rack of their own, then {remedy}"
-    yield Finding(f"{_named(crowded)} with several replicas on one machine", remedy)
+    yield Finding(
+        f"{_named(crowded)} with several replicas on one machine",
+        remedy,
+        procedure=procedures.SHARED_PLACE,
+    )
 
 
 def _shared_racks(facts: ClusterFacts) -> Iterator[Finding]:
@@ -367,6 +394,7 @@ def _shared_racks(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             f"{_named(crowded)} on fewer racks than possible, so one rack has several replicas",
             "run 'ottla reassign rebalance'",
+            procedure=procedures.SHARED_PLACE,
         )
 
 
@@ -398,6 +426,7 @@ def _archives(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             f"the backup is incomplete: broker {', '.join(map(str, lacking))} has no archive",
             "set the same ottla.archive.url on all brokers, and restart those that lack it",
+            procedure=procedures.NO_ARCHIVE,
         )
 
 
@@ -436,6 +465,7 @@ def _leftover(owner: str, names: Sequence[str], option: str) -> Finding:
         f"{owner} has a replication throttle that no reassignment uses, which can keep a follower "
         "out of sync",
         f"remove it with 'ottla config unset {' '.join(names)} {option}'",
+        procedure=procedures.NOT_IN_SYNC,
     )
 
 
@@ -465,7 +495,7 @@ def load_hints(facts: ClusterFacts) -> Iterator[Finding]:
                 "raise linger.ms of producers, limit a client with 'ottla quota set "
                 "request_percentage=N --client ID', or add a broker and run 'ottla broker fill'"
             )
-        yield Finding(problem, remedy)
+        yield Finding(problem, remedy, procedure=procedures.OVERLOADED)
 
 
 def backup_hints(facts: ClusterFacts) -> Iterator[Finding]:
@@ -475,6 +505,7 @@ def backup_hints(facts: ClusterFacts) -> Iterator[Finding]:
             "add one with 'ottla up --archive DIR'"
             if facts.nodes
             else "set ottla.archive.url on all brokers",
+            procedure=procedures.NO_ARCHIVE,
             check="backup",
         )
 
@@ -484,4 +515,5 @@ def _disk(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             f"only {facts.free_bytes >> 20} MiB are free on the disk of {facts.data_folder}",
             "free space, or delete topics and shorten retention.ms",
+            procedure=procedures.DISK_FULL,
         )

@@ -28,6 +28,7 @@ from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.host import HOST_SETTING, HostReport
 from ottla.core.load import LOAD_SETTING, BrokerLoad
 from ottla.core.reassignment.throttles import LISTS, RATES
+from ottla.tools.local import procedures
 from ottla.tools.local.archive import URL_SETTING
 from ottla.tools.local.checklist import UNCLEAN
 from ottla.tools.local.cluster import LocalCluster
@@ -323,7 +324,10 @@ def _stalled_members(admin: Admin) -> list[Finding]:
         positions = positions_of_all(admin, stable[:GROUPS_MAX])
         lags = lags_of(admin, positions, may_read=lambda topic: False)
         groups = zip((one.group for one in positions), lags, strict=True)
-        return [Finding(str(one), REMEDY) for one in stalled_members(admin.cluster, groups)]
+        return [
+            Finding(str(one), REMEDY, procedure=procedures.STALLED_MEMBER)
+            for one in stalled_members(admin.cluster, groups)
+        ]
     except OttlaError:
         return []
 

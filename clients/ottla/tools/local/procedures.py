@@ -1,0 +1,65 @@
+"""The section of the manual to follow for each finding of the doctor.
+
+Each link is a path in the repository. tests/unit/test_procedures.py checks the sections.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+NODE_DOWN: Final = "docs/operate/recovery.md#a-node-is-down"
+NODE_NOT_READY: Final = "docs/operate/recovery.md#a-node-is-not-ready"
+OVERLOADED: Final = "docs/operate/recovery.md#a-broker-is-overloaded"
+NO_LEADER: Final = "docs/operate/recovery.md#a-partition-has-no-leader"
+NOT_IN_SYNC: Final = "docs/operate/recovery.md#replicas-are-not-in-sync"
+SHARED_PLACE: Final = "docs/operate/recovery.md#replicas-share-a-machine-or-a-rack"
+DISK_FULL: Final = "docs/operate/recovery.md#a-disk-is-full"
+NO_CONTROLLER: Final = "docs/operate/recovery.md#no-controller-is-active"
+NO_ARCHIVE: Final = "docs/operate/recovery.md#a-broker-has-no-archive"
+CANNOT_CONNECT: Final = "docs/operate/troubleshooting.md#a-client-cannot-connect"
+STALLED_MEMBER: Final = "docs/operate/troubleshooting.md#a-member-that-does-not-fetch"
+CHECKLIST: Final = "docs/operate/troubleshooting.md#the-cluster-is-not-ready-for-production"
+
+_BY_KIND: Final = {
+    "disk_full": DISK_FULL,
+    "no_quorum": NO_CONTROLLER,
+    "memory_short": "docs/operate/recovery.md#memory-is-short",
+    "out_of_descriptors": "docs/operate/recovery.md#too-many-open-files",
+    "too_many_producers": "docs/operate/recovery.md#too-many-producers",
+    "duplicate_node_id": "docs/operate/recovery.md#a-new-node-is-refused-the-same-nodeid",
+    "clock_differs": "docs/operate/recovery.md#a-clock-is-wrong-or-has-jumped",
+    "clock_unconfirmed": "docs/operate/recovery.md#a-clock-is-wrong-or-has-jumped",
+    "certificate_refused": "docs/operate/recovery.md#clients-refuse-a-brokers-certificate",
+    "broker_unreachable": "docs/operate/recovery.md#two-brokers-cannot-reach-each-other",
+    "directory_missing": "docs/operate/recovery.md#partitions-have-no-leader-after-a-restart",
+    "log_damaged": "docs/operate/recovery.md#the-only-copy-of-a-partition-is-damaged",
+    "log_set_aside": "docs/operate/recovery.md#a-folder-ends-in--diverged",
+    "undeleted_log_missing": "docs/operate/recovery.md#a-topic-was-deleted-by-mistake",
+    "compaction_waits": "docs/operate/recovery.md#compaction-waits-for-a-replica",
+    "disk_slow": "docs/operate/recovery.md#a-disk-is-slow",
+    "log_directory_offline": "docs/operate/recovery.md#a-disk-has-failed",
+    "unknown_logs": "docs/operate/recovery.md#a-broker-reports-unknown-logs",
+    "unknown_quorum": "docs/operate/recovery.md#brokers-do-not-join-new-controllers",
+    "not_a_voter": "docs/operate/recovery.md#a-controller-is-not-a-voter",
+    "controller_stuck": "docs/operate/recovery.md#a-controller-is-stuck",
+    "metadata_removed": "docs/operate/recovery.md#the-folder-of-a-running-controller-is-gone",
+    "foreign_controller": "docs/operate/recovery.md#a-controller-address-leads-to-another-cluster",
+    "archive_behind": "docs/operate/recovery.md#the-archive-is-behind",
+    "archive_foreign": "docs/operate/recovery.md#the-archive-belongs-to-another-cluster",
+    "archive_damaged": "docs/operate/recovery.md#the-archive-is-damaged",
+    "restore_stalled": "docs/operate/recovery.md#a-restore-is-stalled",
+    "mirror_stopped": "docs/operate/recovery.md#a-mirror-does-not-follow-its-source",
+    "mirror_behind": "docs/operate/recovery.md#a-mirror-does-not-follow-its-source",
+    "mirror_source_written": "docs/operate/recovery.md#a-mirror-does-not-follow-its-source",
+    "records_damaged": "docs/operate/damage.md#records-have-no-intact-copy",
+    "disk_damages_data": "docs/operate/damage.md#a-disk-keeps-damaging-data",
+    "scrub_overdue": "docs/operate/damage.md#a-scrub-is-overdue",
+    "bytes_set_aside": "docs/operate/damage.md#a-start-has-set-bytes-aside",
+    "healing_blocked": "docs/operate/healing.md#healing-is-blocked",
+    "move_blocked": "docs/operate/moving.md#why-a-move-waits",
+}
+
+
+def for_kind(kind: str) -> str | None:
+    """The link for a value of `ProblemKind`. None for a kind that only a later release knows."""
+    return _BY_KIND.get(kind)

@@ -1,0 +1,88 @@
+"""Each problem that the doctor or an alert names links to a short procedure in the manual."""
+
+import ast
+import inspect
+import re
+
+import pytest
+import yaml
+
+from ottla.cli.status_view import finding_json
+from ottla.core.problems import ProblemKind
+from ottla.tools.local import doctor, health, procedures
+from ottla.tools.local.checklist import with_checklist
+from ottla.tools.local.doctor import BrokerPlace, ClusterFacts, ReportedProblem, diagnose
+from tests.support.paths import ROOT
+
+WORDS_MAX = 250
+OWN_METRICS = {"disk_full": "directory_full == 1", "log_directory_offline": "directory_online == 0"}
+
+
+@pytest.fixture(scope="module")
+def alerts():
+    (group,) = yaml.safe_load((ROOT / "deploy/prometheus/alerts.yml").read_text("utf-8"))["groups"]
+    return group["rules"]
+
+
+def section_at(link):
+    """The text between the linked heading and the next one."""
+    path, anchor = link.split("#")
+    for section in re.split(r"\n#+ ", (ROOT / path).read_text("utf-8")):
+        title, _, text = section.partition("\n\n")
+        if re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") == anchor:
+            return text
+    pytest.fail(f"{link} does not exist")
+
+
+def assert_is_procedure(link):
+    text = section_at(link)
+    assert text.startswith("**Symptom:** "), link
+    assert len(text.split()) <= WORDS_MAX, link
+
+
+def finding_for(kind):
+    facts = ClusterFacts(problems=[ReportedProblem("node 1", kind, "cause", "remedy")])
+    (finding,) = diagnose(facts).findings
+    return finding_json(finding)
+
+
+def test_every_alert_links_to_a_procedure(alerts):
+    for alert in alerts:
+        assert_is_procedure(alert["annotations"]["procedure"])
+
+
+@pytest.mark.parametrize("kind", [kind.value for kind in ProblemKind])
+def test_the_doctor_and_the_alert_link_a_problem_to_the_symptom_that_names_it(kind, alerts):
+    link = finding_for(kind)["procedure"]
+    symptom = section_at(link).partition("\n\n")[0]
+    assert f"`{kind}`" in symptom
+    expression = OWN_METRICS.get(kind, f'ottla_node_problem{{kind="{kind}"}}')
+    (alert,) = (alert for alert in alerts if expression in alert["expr"])
+    assert alert["annotations"]["procedure"] == link
+
+
+def test_a_problem_of_a_later_release_is_reported_without_a_link():
+    assert finding_for("unheard_of") == {"problem": "node 1: cause", "remedy": "remedy"}
+
+
+def test_the_links_of_the_doctors_own_findings_lead_to_procedures():
+    links = [link for name, link in vars(procedures).items() if re.fullmatch("[A-Z][A-Z_]+", name)]
+    assert procedures.NODE_DOWN in links
+    for link in links:
+        assert_is_procedure(link)
+
+
+@pytest.mark.parametrize("module", [doctor, health], ids=lambda module: module.__name__)
+def test_the_doctor_creates_no_finding_without_a_link(module):
+    nodes = ast.walk(ast.parse(inspect.getsource(module)))
+    calls = [node for node in nodes if isinstance(node, ast.Call)]
+    findings = [call for call in calls if ast.unparse(call.func) == "Finding"]
+    assert findings
+    for call in findings:
+        assert "procedure" in [keyword.arg for keyword in call.keywords], ast.unparse(call)
+
+
+def test_unmet_and_unchecked_items_of_the_checklist_have_a_link():
+    facts = ClusterFacts(places={1: BrokerPlace("kafka-1", None)}, unread=["broker 1"])
+    unmet, unchecked = with_checklist(diagnose(facts), facts, is_production=True).findings
+    assert unmet.procedure == unchecked.procedure == procedures.CHECKLIST
