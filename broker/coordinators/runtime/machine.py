@@ -17,6 +17,7 @@ lost with the leadership. A failed append discards the whole machine.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from struct import Struct
 from typing import Final, Generic, Protocol, TypeAlias, TypeVar
@@ -63,6 +64,10 @@ class Turn(Generic[RecordT]):
     producer: tuple[int, int] | None = None
     """(producer id, producer epoch) of the transaction to which `records` belong. They take effect
     once the transaction's marker commits them."""
+    on_replayed: Callable[[int], None] | None = None
+    """Receives the offset after `records`, in the step that replays them."""
+    seen_offset: int | None = None
+    """If set, the decision saw only records below this offset. Its responses wait only for them."""
 
     def append(self, record: RecordT) -> None:
         self.records.append(record)

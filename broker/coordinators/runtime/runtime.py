@@ -5,6 +5,7 @@ When the broker loses the leadership, or a new leader epoch begins, the runtime 
 Requests are routed by partition.
 
 `next_deadline()` returns when `on_deadline()` must be called, and only `run()` waits for that time.
+It visits only the shards that are due.
 """
 
 from __future__ import annotations
@@ -17,11 +18,13 @@ from functools import partial
 from typing import Any, Final, Generic
 
 from broker.common.measures import Durations
+from broker.coordinators.runtime.deadlines import Deadlines
 from broker.coordinators.runtime.loading import LoadResult, replay_log, wait_loaded
 from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
 from broker.coordinators.runtime.shard import MachineT, Shard, ShardLimits
 from broker.replication.interfaces import TransactionMarker
+from ottla.core import checked
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 
@@ -48,11 +51,13 @@ class CoordinatorRuntime(Generic[MachineT]):
         *,
         is_compacted: bool = False,
         with_history: tuple[bytes, ...] = (),
+        after_step: Callable[[int, MachineT], None] | None = None,
     ) -> None:
         """`make_machine(index)` returns an empty state. `partition_at` may raise ProtocolError.
 
         `is_compacted`: a record replaces all earlier ones of its key, so a load skips those.
         `with_history`: see `LatestRecords`.
+        `after_step(index, machine)` is called after each decision, and must not submit another.
         """
         self._replay_log = partial(replay_log, is_compacted=is_compacted, with_history=with_history)
         self.topic = topic
@@ -67,6 +72,8 @@ class CoordinatorRuntime(Generic[MachineT]):
         self.load_failures = 0
         self.loaded_records = 0
         self._last_ticket: Ticket = 0
+        self._after_step = after_step
+        self._deadlines: Deadlines[int] = Deadlines()
         self._wake = asyncio.Event()
         self._asleep_until_ms = _FAR_MS
 
@@ -93,9 +100,9 @@ class CoordinatorRuntime(Generic[MachineT]):
             )
             return
         self._shards[index] = Shard(
-            index, leader_epoch, partition, self._clock, self._limits, self.counts, self._maybe_wake
+            index, leader_epoch, partition, self._clock, self._limits, self.counts, self._on_step
         )
-        self._wake.set()
+        self._schedule(self._shards[index])
 
     @property
     def indexes(self) -> tuple[int, ...]:
@@ -183,15 +190,32 @@ class CoordinatorRuntime(Generic[MachineT]):
         deadlines = [shard.next_deadline() for shard in self._shards.values()]
         return min((deadline for deadline in deadlines if deadline is not None), default=None)
 
-    def on_deadline(self, now_ms: int) -> None:
-        """Do a bounded part of the due work."""
-        for shard in tuple(self._shards.values()):
+    def on_deadline(self, now_ms: int) -> list[Shard[MachineT]]:
+        """Do a bounded part of the due work. Returns the shards that it has visited."""
+        indexes = iter(partial(self._deadlines.pop_due, now_ms), None)
+        due = [self._shards[index] for index in indexes if index in self._shards]
+        if checked.is_on:
+            checked.compare(self.topic, [], self._missed(due, now_ms))
+        for shard in due:
             shard.on_deadline(now_ms)
+            self._schedule(shard)
+        return due
 
-    def _maybe_wake(self, shard: Shard[MachineT]) -> None:
-        deadline = shard.next_deadline()
-        if deadline is not None and deadline < self._asleep_until_ms:
-            self._wake.set()
+    def _missed(self, due: list[Shard[MachineT]], now_ms: int) -> list[int]:
+        others = (one for one in self._shards.values() if one not in due and not one.is_busy)
+        return [one.index for one in others if (one.next_deadline() or _FAR_MS) <= now_ms]
+
+    def _on_step(self, shard: Shard[MachineT]) -> None:
+        self._schedule(shard)
+        if self._after_step is not None and shard.machine is not None:
+            self._after_step(shard.index, shard.machine)
+
+    def _schedule(self, shard: Shard[MachineT]) -> None:
+        """Call this whenever the shard's deadline may have become earlier."""
+        if (deadline := shard.next_deadline()) is not None:
+            self._deadlines.wake_by(shard.index, deadline)
+            if deadline < self._asleep_until_ms:
+                self._wake.set()
 
     async def run(self) -> None:
         """Load shards and call `on_deadline` until cancelled. Then fail all waiting requests."""
@@ -199,10 +223,8 @@ class CoordinatorRuntime(Generic[MachineT]):
         try:
             async with asyncio.TaskGroup() as tasks:
                 while True:
-                    self._wake.clear()
                     now_ms = self._clock.now_ms()
-                    self.on_deadline(now_ms)
-                    for shard in self._shards.values():
+                    for shard in self.on_deadline(now_ms):
                         if shard.wants_load(now_ms):
                             shard.is_loading = True
                             tasks.create_task(self._load(shard, slots))
@@ -211,7 +233,8 @@ class CoordinatorRuntime(Generic[MachineT]):
             self.close()
 
     async def _sleep(self, now_ms: int) -> None:
-        deadline = self.next_deadline()
+        self._wake.clear()
+        deadline = self._deadlines.next_deadline()
         if deadline is not None and deadline <= now_ms:
             await asyncio.sleep(0)  # let other tasks run, then do the rest of the due work
             return
@@ -251,7 +274,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         if shard.is_closed:
             return
         shard.activate(machine, result.end_offset)
-        self._wake.set()
+        self._schedule(shard)
         logger.log(
             logging.INFO if result.record_count else logging.DEBUG,
             "%s-%d, epoch %d: loaded %d records in %d ms (%d of unknown kinds)",
@@ -269,7 +292,7 @@ class CoordinatorRuntime(Generic[MachineT]):
             return
         self.load_failures += 1
         wait_ms = shard.note_failure()
-        self._wake.set()
+        self._schedule(shard)
         if shard.failure_count > _WARNINGS_AT_FIRST and shard.failure_count % _WARNING_EVERY:
             return
         logger.warning(

@@ -243,7 +243,7 @@ class Shard(Generic[MachineT]):
                 turn.responses = [] if ticket is None else [(ticket, refusal)]
         for what, label, number in turn.counts:
             self._counts[what, label] += number
-        self._respond(turn.responses)
+        self._respond(turn.responses, self.tail if turn.seen_offset is None else turn.seen_offset)
 
     def _append(self, machine: MachineT, turn: Turn[Any]) -> Steps[ProtocolError | None]:
         """Append all records, then replay them.
@@ -278,6 +278,8 @@ class Shard(Generic[MachineT]):
             if number in part_ends:
                 yield
         self.tail = end
+        if turn.on_replayed is not None:
+            turn.on_replayed(end)
         self.failure_count = 0
         self._backoff.reset()
         return None
@@ -331,7 +333,7 @@ class Shard(Generic[MachineT]):
 
     # ---- responses
 
-    def _respond(self, responses: list[tuple[Ticket, object]]) -> None:
+    def _respond(self, responses: list[tuple[Ticket, object]], seen_offset: int) -> None:
         """Send responses once everything that their decisions saw is committed."""
         outcomes = []
         for ticket, result in responses:
@@ -340,10 +342,10 @@ class Shard(Generic[MachineT]):
                 outcomes.append((future, result))
         if not outcomes:
             return
-        if self.partition.high_watermark >= self.tail and self._leads():
+        if self.partition.high_watermark >= seen_offset and self._leads():
             _give(outcomes)
             return
-        committed = self.partition.wait_committed(self.tail, self.leader_epoch)
+        committed = self.partition.wait_committed(seen_offset, self.leader_epoch)
         deadline_ms = self._clock.now_ms() + self._limits.commit_timeout_ms
         commit = _Commit(outcomes, deadline_ms, committed)
         self._commits.append(commit)

@@ -36,10 +36,14 @@ class Backlog:
     def is_behind(self) -> bool:
         return len(self._active) >= BEHIND_COUNT
 
-    async def add(self, key: Hashable) -> None:
-        """Waits while `ACTIVE_MAX` completions are active."""
+    async def add(self, key: Hashable) -> bool:
+        """Waits while `ACTIVE_MAX` completions are active. False if this one is under way."""
         await self._slots.acquire()
+        if key in self:
+            self._slots.release()
+            return False
         self._active.add(key)
+        return True
 
     def note_stalled(self, key: Hashable) -> None:
         if len(self._stalled) < STALLED_MAX:

@@ -35,7 +35,8 @@ ADMIT_SECONDS_MAX: Final = 5.0
 CONCURRENT_RETRY_MS: Final = 10
 CONCURRENT_MS_MAX: Final = 500
 """How long a batch waits here for the end of the previous transaction (KIP-890). A client would
-retry only after its own, longer pause."""
+retry only after its own, longer pause. Usually the coordinator itself waits so long, but not
+one of release 0.4 or earlier."""
 
 ResponseT = TypeVar("ResponseT")
 
@@ -159,7 +160,8 @@ class TransactionChannel:
     ) -> None:
         code = ErrorCode.COORDINATOR_NOT_AVAILABLE
         result: dict[TopicPartition, ErrorCode] | None = None
-        waited_ms = 0
+        loop = asyncio.get_running_loop()
+        until_s = loop.time() + CONCURRENT_MS_MAX / 1000
         try:
             async with asyncio.timeout(ADMIT_SECONDS_MAX):
                 while True:
@@ -168,13 +170,9 @@ class TransactionChannel:
                         code = next(iter(result.values()), ErrorCode.NONE)
                     except ProtocolError as error:
                         code, result = error.code, None
-                    if (
-                        code is not ErrorCode.CONCURRENT_TRANSACTIONS
-                        or waited_ms >= CONCURRENT_MS_MAX
-                    ):
+                    if code is not ErrorCode.CONCURRENT_TRANSACTIONS or loop.time() >= until_s:
                         break
                     await asyncio.sleep(CONCURRENT_RETRY_MS / 1000)
-                    waited_ms += CONCURRENT_RETRY_MS
         except TimeoutError:
             result = None
         finally:

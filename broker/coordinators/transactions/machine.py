@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from broker.coordinators.runtime.deadlines import Deadlines, Sweep, earlier
@@ -61,7 +62,7 @@ def _proven(turn: Turn[Record]) -> Iterator[None]:
 class TransactionMachine:
     """The `Coordinator` of transactions, which the runtime runs.
 
-    Every request is a method (request, ticket, turn), as the runtime requires. `prepared` is a
+    Every request is a method (request, ticket, turn), as the runtime requires. `claim` is a
     request too. Its response, like every other, waits until the state that it saw is committed.
     Therefore no marker is written for an end that could still be lost.
 
@@ -72,6 +73,7 @@ class TransactionMachine:
     """
 
     __slots__ = (
+        "_added_offsets",
         "_deadlines",
         "_is_live",
         "_open_since",
@@ -94,6 +96,8 @@ class TransactionMachine:
         self._deadlines: Deadlines[str] = Deadlines()
         self._open_since: dict[str, tuple[int, int]] = {}
         """Of each open transaction: its start timestamp, and when it was first seen (monotonic)."""
+        self._added_offsets: dict[str, int] = {}
+        """Of open transactions: the offset after the last record, unless it was loaded."""
         self._is_live = False
         self._sweep = Sweep(settings.cleanup_interval_ms)
         """Finds ids that nobody uses."""
@@ -114,6 +118,7 @@ class TransactionMachine:
             self._check_move(name, stored)
         self._prepared.pop(name, None)
         self._unclaimed.pop(name, None)
+        self._added_offsets.pop(name, None)
         if stored is None or stored.state is not TransactionState.ONGOING:
             self._open_since.pop(name, None)
         if stored is None:
@@ -167,6 +172,12 @@ class TransactionMachine:
         for record in turn.records:
             if record.transaction is not None:
                 self._schedule(record.transactional_id, record.transaction, turn.moment)
+                turn.on_replayed = partial(self._note_added, record.transactional_id)
+        if not turn.records:  # it has the partitions, whatever becomes of other transactions
+            turn.seen_offset = self._added_offsets.get(request.transactional_id)
+
+    def _note_added(self, transactional_id: str, end_offset: int) -> None:
+        self._added_offsets[transactional_id] = end_offset
 
     def end(self, request: EndRequest, ticket: Ticket, turn: Turn[Record]) -> None:
         stored = self.transactions.get(request.transactional_id)
@@ -213,28 +224,29 @@ class TransactionMachine:
     def has_unclaimed(self) -> bool:
         return bool(self._unclaimed)
 
-    def claim(self, prepared: Prepared) -> bool:
-        """Omit a transaction from `prepared` until `unclaim`. False if it is complete already.
+    def claim(self, ticket: Ticket, turn: Turn[Record]) -> None:
+        """The transactions to complete, as a list of Prepared. Later calls omit them."""
+        turn.respond(ticket, [Prepared(name, self.transactions[name]) for name in self._unclaimed])
+        self._unclaimed.clear()
+
+    def unclaim(self, transactional_id: str | None = None) -> None:
+        """Let `claim` return this prepared transaction again, or all of them."""
+        if transactional_id is None:
+            self._unclaimed.update(self._prepared)
+        elif transactional_id in self._prepared:
+            self._unclaimed[transactional_id] = None
+
+    def is_prepared(self, prepared: Prepared) -> bool:
+        """False if the transaction is complete already.
 
         Without KIP-890, another marker would then end the producer's next transaction.
         """
-        if self.transactions.get(prepared.transactional_id) is not prepared.transaction:
-            return False
-        self._unclaimed.pop(prepared.transactional_id, None)
-        return True
-
-    def unclaim(self, transactional_id: str) -> None:
-        if transactional_id in self._prepared:
-            self._unclaimed[transactional_id] = None
+        return self.transactions.get(prepared.transactional_id) is prepared.transaction
 
     def decided_commits(self) -> list[tuple[str, StoredTransaction]]:
         """The transactions in PREPARE_COMMIT, also those whose record is not committed yet."""
         decided = ((name, self.transactions[name]) for name in self._prepared)
         return [item for item in decided if item[1].state is TransactionState.PREPARE_COMMIT]
-
-    def prepared(self, ticket: Ticket, turn: Turn[Record]) -> None:
-        """The transactions to complete. The result is a list of Prepared."""
-        turn.respond(ticket, [Prepared(name, self.transactions[name]) for name in self._unclaimed])
 
     def completed(self, done: Prepared, ticket: Ticket, turn: Turn[Record]) -> None:
         """Complete a transaction whose markers are all committed. The result is False if it has

@@ -37,7 +37,8 @@ class TransactionState(IntEnum):
     PREPARE_COMMIT = 2
     """The commit is decided. The markers are being written to every partition.
 
-    Action: the producer gets CONCURRENT_TRANSACTIONS for every request, and retries it.
+    Action: a request to add partitions waits for the completion. For every other request, the
+    producer gets CONCURRENT_TRANSACTIONS, and retries it.
     Transition: all markers are committed → COMPLETE_COMMIT.
     Previous: ONGOING.
     """

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, Final, Protocol
 
 from broker.coordinators.runtime.internal_topic import TOPIC as OFFSETS_TOPIC
@@ -38,6 +39,7 @@ from broker.coordinators.transactions.requests import (
 )
 from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState
+from broker.coordinators.transactions.waiting_requests import WaitingRequests
 from broker.replication.interfaces import LeadershipChange
 from controller.state import PartitionMetadata
 from ottla.core.clock import Clock
@@ -47,9 +49,8 @@ from storage.runtime.memory import budget
 logger = logging.getLogger(__name__)
 
 TOPIC: Final = TRANSACTIONS
-LOOK_MS: Final = 100
-"""How often it looks for transactions that timed out or that it took over. If a client ends a
-transaction, the markers are written at once."""
+RETRY_SECONDS: Final = 0.1
+"""The pause after a completion that was refused or not committed."""
 FAILED_SECONDS: Final = 5.0
 
 _Decide = Callable[[TransactionMachine, Ticket, Turn[Any]], None]
@@ -106,15 +107,17 @@ class TransactionCoordinator:
             clock,
             ShardLimits(settings.commit_timeout_ms, settings.record_bytes_max),
             is_compacted=True,
+            after_step=self._look_if_decided,
         )
         self._router = Router(self.topic, self.runtime, node_id)
         self._sender = MarkerSender(channel, metadata, note_missed)
         self.on_offsets_sent: Callable[[str], None] = lambda transactional_id: None
         """Called when a group's coordinator asks about the offsets of a transaction."""
         self._decided = asyncio.Event()
-        self.commit_hold = CommitHold(self.runtime, self._decided.set)
-        self._looking: set[int] = set()
-        """Partitions whose prepared transactions are being read."""
+        self._to_read: set[int] = set()
+        """Partitions with unclaimed transactions. `_decided` is set while there are any."""
+        self.commit_hold = CommitHold(self.runtime, self._look_again_at_all)
+        self._waiting = WaitingRequests()
         self._backlog = Backlog()
         """(partition, leader epoch, transactional id) whose markers are being written."""
         replicas.add_leadership_listener(self._on_leadership)
@@ -162,10 +165,7 @@ class TransactionCoordinator:
 
             return init
 
-        try:
-            return await self._with_producer_id(transactional_id, decide)
-        finally:
-            self._decided.set()
+        return await self._with_producer_id(transactional_id, decide)
 
     def add_partitions(
         self,
@@ -178,15 +178,23 @@ class TransactionCoordinator:
     ) -> asyncio.Future[list[ErrorCode]]:
         """Returns a code for each partition; see `decide_add`.
 
+        If the previous transaction is being completed, the request waits for that.
+
         While the markers are behind, the response that begins a transaction is delayed. The
         decision is not, because the producer's EndTxn must not overtake it.
         """
         request = AddRequest(
             transactional_id, identity, tuple(partitions), client_version, verify_only
         )
-        before = self._stored(transactional_id) if self._backlog.is_behind else None
-        added = self._submit(transactional_id, lambda m, ticket, turn: m.add(request, ticket, turn))
-        if before is None or verify_only or before.state is TransactionState.ONGOING:
+        submit = partial(
+            self._submit, transactional_id, lambda m, ticket, turn: m.add(request, ticket, turn)
+        )
+        before = None if verify_only else self._stored(transactional_id)
+        if before is None or before.state is TransactionState.ONGOING:
+            return submit()
+        is_early = before.state.is_prepared
+        added = self._waiting.add(transactional_id, submit) if is_early else submit()
+        if not self._backlog.is_behind:
             return added
         # The transaction's time-out runs meanwhile, and would fence the producer.
         return asyncio.ensure_future(self._delayed(added, before.timeout_ms // 10))
@@ -237,10 +245,7 @@ class TransactionCoordinator:
             request = EndRequest(transactional_id, identity, is_commit, client_version, fresh)
             return lambda m, ticket, turn: m.end(request, ticket, turn)
 
-        try:
-            return await self._with_producer_id(transactional_id, decide)
-        finally:
-            self._decided.set()
+        return await self._with_producer_id(transactional_id, decide)
 
     async def _with_producer_id(
         self, transactional_id: str, decide: Callable[[int | None], _Decide]
@@ -297,76 +302,89 @@ class TransactionCoordinator:
 
     # ---- completion
 
-    def complete_soon(self) -> None:
-        """Look for decided transactions without waiting for `LOOK_MS`."""
-        self._decided.set()
+    def _look_if_decided(self, index: int, machine: TransactionMachine) -> None:
+        """Runs after each step, so it notices EndTxn, a fence, a time-out and a load alike."""
+        if machine.has_unclaimed:
+            self._to_read.add(index)
+            self._decided.set()
+
+    def _look_again(self, index: int, transactional_id: str | None = None) -> None:
+        if (machine := self.runtime.machine_at(index)) is not None:
+            machine.unclaim(transactional_id)
+            self._look_if_decided(index, machine)
+
+    def _look_again_at_all(self) -> None:
+        for index in self.runtime.indexes:
+            self._look_again(index)
 
     async def _complete_all(self) -> None:
         """Start the completion of every transaction whose end is decided."""
         async with asyncio.TaskGroup() as tasks:
             while True:
-                try:
-                    async with asyncio.timeout(LOOK_MS / 1000):
-                        await self._decided.wait()
-                except TimeoutError:
-                    pass
+                await self._decided.wait()
                 self._decided.clear()
-                for index in self.runtime.indexes:
-                    if index not in self._looking and self._has_unclaimed(index):
-                        self._looking.add(index)
-                        tasks.create_task(self._complete_some(index, tasks))
-
-    def _has_unclaimed(self, index: int) -> bool:
-        machine = self.runtime.machine_at(index)
-        return machine is not None and machine.has_unclaimed
+                while self._to_read:
+                    tasks.create_task(self._complete_some(self._to_read.pop(), tasks))
 
     async def _complete_some(self, index: int, tasks: asyncio.TaskGroup) -> None:
+        """The read follows the decision at once, so both wait for the same commit.
+
+        A skipped transaction is read again when the hold or the other completion has ended.
+        """
         leader_epoch = self.runtime.leader_epoch(index) or 0
         try:
-            decided: list[Prepared] = await self.runtime.submit(index, TransactionMachine.prepared)
-            for prepared in decided:
-                key = (index, leader_epoch, prepared.transactional_id)
-                if key in self._backlog or self.commit_hold.is_held(prepared):
-                    continue
-                await self._backlog.add(key)
-                machine = self.runtime.machine_at(index)
-                if machine is not None and machine.claim(prepared):
-                    tasks.create_task(self._complete(key, prepared))
-                else:
-                    self._backlog.remove(key)
-        except ProtocolError:
-            # Not committed yet, or loaded again. The next look finds the prepared transactions.
+            decided: list[Prepared] = await self.runtime.submit(index, TransactionMachine.claim)
+        except ProtocolError:  # not committed in time, or the partition is loaded again
+            await asyncio.sleep(RETRY_SECONDS)
+            self._look_again(index)
             return
-        finally:
-            self._looking.discard(index)
+        for prepared in decided:
+            key = (index, leader_epoch, prepared.transactional_id)
+            if self.commit_hold.is_held(prepared) or not await self._backlog.add(key):
+                continue
+            machine = self.runtime.machine_at(index)
+            if machine is not None and machine.is_prepared(prepared):
+                tasks.create_task(self._complete(key, prepared))
+            else:
+                self._backlog.remove(key)
 
     async def _complete(self, key: tuple[int, int, str], prepared: Prepared) -> None:
-        """Write the markers of one transaction, then record its completion."""
+        """Make one attempt. If the transaction is still prepared then, it is read again."""
+        index, _, transactional_id = key
+        try:
+            await self._write_markers_and_record(key, prepared)
+        except ProtocolError as error:
+            if error.code is not ErrorCode.NOT_COORDINATOR:
+                logger.info("transactional id %s: %s", transactional_id, error)
+            self._waiting.release(transactional_id)
+            self._backlog.note_stalled(key)
+            await asyncio.sleep(RETRY_SECONDS)
+        except Exception:
+            logger.exception("transactional id %s: not completed", transactional_id)
+            await asyncio.sleep(FAILED_SECONDS)
+        finally:
+            self._backlog.remove(key)
+            self._look_again(index, transactional_id)
+
+    async def _write_markers_and_record(
+        self, key: tuple[int, int, str], prepared: Prepared
+    ) -> None:
         index, leader_epoch, transactional_id = key
 
         def is_current() -> bool:
             return self.runtime.leader_epoch(index) == leader_epoch
 
-        try:
-            if not await self._sender.write_all(
-                prepared, leader_epoch, is_current, lambda: self._backlog.note_stalled(key)
-            ):
-                return
-            if is_current():
-                await self.runtime.submit(
-                    index, lambda m, ticket, turn: m.completed(prepared, ticket, turn)
-                )
-        except ProtocolError as error:
-            # The next look finds the transaction either prepared or complete.
-            logger.info("transactional id %s: %s", transactional_id, error)
-        except Exception:
-            # The transaction stays prepared and is retried, but not ten times a second.
-            logger.exception("transactional id %s: not completed", transactional_id)
-            await asyncio.sleep(FAILED_SECONDS)
-        finally:
-            self._backlog.remove(key)
-            if (machine := self.runtime.machine_at(index)) is not None:
-                machine.unclaim(transactional_id)
+        is_written = await self._sender.write_all(
+            prepared, leader_epoch, is_current, lambda: self._backlog.note_stalled(key)
+        )
+        if not (is_written and is_current()):
+            raise ProtocolError(ErrorCode.NOT_COORDINATOR, "a later coordinator completes it")
+        completed = self.runtime.submit(
+            index, lambda m, ticket, turn: m.completed(prepared, ticket, turn)
+        )
+        # The next transaction's record follows in the same log, so one commit serves both.
+        self._waiting.release(transactional_id)
+        await completed
 
 
 class ProducerIds:

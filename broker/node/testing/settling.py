@@ -92,7 +92,6 @@ async def until_completed(broker: Broker) -> None:
         if stored.state.is_prepared
     ]
     if prepared:
-        broker.transactions.complete_soon()
         await until(
             lambda: all(
                 machine.transactions.get(name) != stored or machine not in runtime.machines()

@@ -40,6 +40,8 @@ class MemoryPartition:
         self.log_start_offset = 0
         self.high_watermark = 0
         self.commits_at_once = commits_at_once
+        self.commit_seconds: float | None = None
+        """Unless `commits_at_once`: each batch is committed after this time."""
         self.batches: list[_Batch] = []
         self.append_error: Exception | None = None
         self.marker_error: ProtocolError | None = None
@@ -79,6 +81,9 @@ class MemoryPartition:
         self.batches.append(_Batch(base, header.next_offset, bytes(data)))
         if self.commits_at_once:
             self.commit()
+        elif self.commit_seconds is not None:
+            loop = asyncio.get_running_loop()
+            loop.call_later(self.commit_seconds, self.commit, header.next_offset)
         return MemoryAppended(header.last_offset)
 
     def append_marker(self, marker: TransactionMarker) -> MemoryAppended:

@@ -111,7 +111,8 @@ class TransactionDriver:
         return self.run("end", EndRequest(name, identity, commit, version, fresh))
 
     def prepared(self) -> list[Prepared]:
-        found: list[Prepared] = self.run("prepared")
+        self.machine.unclaim()
+        found: list[Prepared] = self.run("claim")
         return found
 
     def completed(self, prepared: Prepared) -> bool | ErrorCode:

@@ -6,12 +6,14 @@ from typing import Any
 import pytest
 
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
+from ottla.core import checked
 from ottla.core.clock import ManualClock, SystemClock
-from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.errors import ErrorCode, InvariantError, ProtocolError
 from ottla.record.build import build_batch
 from tests.support.coordinators.counting_machine import CountingMachine
 from tests.support.coordinators.memory_partition import MemoryPartition
 from tests.support.in_loop import in_loop, turns
+from tests.support.steps import Steps
 from tests.support.waiting import SECONDS_MAX
 
 
@@ -216,3 +218,31 @@ async def test_stopping_ends_all_waiting() -> None:
     assert code_of(parked) is ErrorCode.NOT_COORDINATOR
     assert fixture.task is not None
     assert fixture.task.cancelled()
+
+
+@in_loop
+async def test_a_wake_up_costs_the_same_with_any_number_of_idle_shards(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """CockroachDB issue 17609: ticks of idle ranges took much of the CPU."""
+    monkeypatch.setattr(checked, "is_on", False)
+    counts = set()
+    for partitions in (1, 50):
+        async with Fixture(partitions=partitions) as fixture:
+            for index in range(partitions):
+                await fixture.lead(index)
+            with Steps() as steps:
+                await fixture.pass_time(1_000)
+            counts.add(steps.count)
+    assert len(counts) == 1
+
+
+@in_loop
+async def test_the_checked_mode_finds_a_deadline_that_was_not_scheduled() -> None:
+    async with Fixture() as fixture:
+        await fixture.lead()
+        fixture.partitions[0].commits_at_once = False
+        fixture.runtime._schedule = lambda shard: None
+        fixture.add().cancel()
+        with pytest.raises(InvariantError, match="stale state"):
+            await fixture.pass_time(60_000)
