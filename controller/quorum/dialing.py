@@ -7,8 +7,8 @@ import logging
 import socket
 import threading
 import time
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from queue import SimpleQueue
 from typing import Any
 
 import grpc
@@ -57,42 +57,36 @@ class Outgoing:
     """The messages of one call. The quorum's thread adds them, and a thread of gRPC sends them."""
 
     def __init__(self) -> None:
-        self._condition = threading.Condition()
-        self._messages: deque[raft_pb2.Message] = deque()
+        self._queue: SimpleQueue[raft_pb2.Message | None] = SimpleQueue()
         self._closed = False
-        self.queued_bytes = 0
+        self._put_bytes = self._taken_bytes = 0  # each has one writer, so they need no lock
+
+    @property
+    def queued_bytes(self) -> int:
+        return self._put_bytes - self._taken_bytes
 
     def put(self, message: raft_pb2.Message) -> bool:
         """Add a message. Returns False if the queue is full or closed."""
         size = message.ByteSize()
-        with self._condition:
-            if self._closed or self.queued_bytes + size > QUEUED_BYTES_MAX:
-                return False
-            self._messages.append(message)
-            self.queued_bytes += size
-            self._condition.notify()
+        if self._closed or self.queued_bytes + size > QUEUED_BYTES_MAX:
+            return False
+        self._put_bytes += size
+        self._queue.put(message)
         return True
 
     def close(self) -> None:
-        with self._condition:
-            self._closed = True
-            self._condition.notify()
+        self._closed = True
+        self._queue.put(None)
 
     def __iter__(self) -> Iterator[raft_pb2.Batch]:
-        while True:
-            with self._condition:
-                while not self._messages and not self._closed:
-                    self._condition.wait()
-                if self._closed:
-                    return
-                batch = raft_pb2.Batch(timestamp_ms=SystemClock().timestamp_ms())
-                size = 0
-                while self._messages and size < BATCH_BYTES_MAX:
-                    message = self._messages.popleft()
-                    size += message.ByteSize()
-                    batch.messages.append(message)
-                self.queued_bytes -= size
-            yield batch
+        messages, size = [], 0
+        while (message := self._queue.get()) is not None and not self._closed:
+            messages.append(message)
+            size += message.ByteSize()
+            if size >= BATCH_BYTES_MAX or self._queue.empty():
+                self._taken_bytes += size
+                yield raft_pb2.Batch(messages=messages, timestamp_ms=SystemClock().timestamp_ms())
+                messages, size = [], 0
 
 
 class _Attempt:
@@ -138,6 +132,9 @@ class Peer:
         self._call_numbers = call_numbers
         self._call_number = 0
         self._outgoing: Outgoing | None = None
+        self._message: Message = {}
+        self._encoded = raft_pb2.Message()
+        """The last message in both forms. An idle voter repeats it."""
         self._call: Any = None
         self._event_lock = threading.Lock()
         self._closing = threading.Event()
@@ -167,8 +164,11 @@ class Peer:
         self._thread.start()
 
     def send(self, message: Message) -> None:
-        outgoing = self._outgoing
-        if outgoing is not None and not outgoing.put(encode_message(message)):
+        if (outgoing := self._outgoing) is None:
+            return
+        if message != self._message:
+            self._message, self._encoded = message, encode_message(message)
+        if not outgoing.put(self._encoded):
             self._hang_up()  # a message is lost: only a new call may carry later ones
 
     def dial_now(self) -> None:

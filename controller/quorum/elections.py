@@ -17,7 +17,7 @@ from __future__ import annotations
 import random
 
 from controller.quorum.voter_set import VoterSet
-from controller.timeouts import UsualDelay
+from controller.timeouts import MARGIN, UsualDelay
 
 LONGER_MAX = 4  # highest factor by which elections without a result extend the wait
 SLOWER_MAX = 10  # highest factor by which late heartbeats extend it
@@ -46,9 +46,9 @@ class Elections:
     # Waiting for a leader
 
     def note_delay(self, seconds: float, now: float) -> None:
-        """A heartbeat, or the response to one, came this late."""
+        """A heartbeat, or the response to one, came this late. A short delay extends no wait."""
         self._is_leader_gone = False
-        if seconds < self._seconds_max * self.slowness(now):
+        if self._seconds_min / MARGIN < seconds < self._seconds_max * self.slowness(now):
             self._delay.note(1000 * seconds, 1000 * now)
 
     def slowness(self, now: float) -> float:

@@ -6,7 +6,8 @@ guard. Two parts are independent of the library: the set of voters (members.py),
 promises and votes (elections.py).
 
 The caller passes in what arrived (`receive`, `peer_connected`, `peer_disconnected`, `submit`), then
-calls `turn()` once. `_flush` fixes the order of effects in a turn:
+calls `turn()` once. It may omit the turn after a message that changes nothing, which is every
+message of an idle quorum. `_flush` fixes the order of effects in a turn:
 
 - Votes and acknowledgements are promises. They are sent after the journal is synced.
 - New entries are sent before the sync, so that the leader's disk and the followers' disks work at
@@ -112,10 +113,26 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
 
     # Driving
 
-    def receive(self, peer_id: int, message: Message) -> None:
+    def receive(self, peer_id: int, message: Message) -> bool:
         """Process one message from another voter. The caller passes each message at most once and
-        in the order in which it was sent. It has checked the sender with `Members.fault_of`."""
-        self._SyncObj__onMessageReceived(Node(peer_id), message)
+        in the order in which it was sent. It has checked the sender with `Members.fault_of`.
+
+        Returns whether a turn must follow. If not, the response is already sent.
+        """
+        node = Node(peer_id)
+        before = self._position(node)
+        self._SyncObj__onMessageReceived(node, message)
+        is_heartbeat = message.get("entries") == [] or message.get("success")
+        if not is_heartbeat or self._position(node) != before or self.changes.is_under_way():
+            return True
+        if self._send_buffer.messages:
+            self._flush()
+        return False
+
+    def _position(self, node: Node) -> tuple[object, ...]:
+        """All that a heartbeat or its response can change, and that a turn acts on."""
+        leadership = self._SyncObj__raftCurrentTerm, self._SyncObj__raftLeader
+        return leadership, self._SyncObj__raftCommitIndex, self._SyncObj__raftMatchIndex.get(node)
 
     def peer_connected(self, peer_id: int, directory_id: Uuid) -> None:
         node = Node(peer_id)
@@ -238,7 +255,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
 
     def _flush(self) -> None:
         messages, self._send_buffer.messages = self._send_buffer.messages, []
-        if any(message["type"] in PROMISES for _, message in messages):
+        if not self._journal.is_durable and any(one["type"] in PROMISES for _, one in messages):
             self._journal.sync()
         for peer_id, message in messages:
             self._send(peer_id, message)
@@ -247,15 +264,18 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
     def _seconds_to_next_turn(self) -> float:
         if self._backlog or self._submitted:
             return 0.0
-        due = min(library.now() + IDLE_SECONDS_MAX, self.changes.next_deadline())
+        now = library.now()
+        due = min(now + IDLE_SECONDS_MAX, self.changes.next_deadline())
         if self._isLeader():
             if self._SyncObj__otherNodes:
                 due = min(due, self._SyncObj__newAppendEntriesTime)
         else:
-            due = min(due, self._SyncObj__raftElectionDeadline)
+            # A heartbeat draws a new election time, which may end before the present one.
+            soonest = now + self._timings.election_min_ms / 1000
+            due = min(due, soonest, self._SyncObj__raftElectionDeadline)
         if self._snapshots.is_compacting:
-            due = min(due, library.now() + 0.02)
-        return float(max(0.0, due - library.now() + 0.0005))
+            due = min(due, now + 0.02)
+        return float(max(0.0, due - now + 0.0005))
 
     # Messages
 
@@ -282,19 +302,19 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
                 raise DecodeError(f"a voter sent a message of kind {kind!r}")
 
     def _on_append_entries(self, node: Node, message: Message) -> None:
-        term = message["term"]
-        if term < self.raftCurrentTerm:
+        term, own_term = message["term"], self.raftCurrentTerm
+        if term < own_term:
             # Send our higher term to that leader, so that it steps down. Otherwise this voter could
             # never follow a leader again.
             self._acknowledge(node, self._last_index() + 1, success=False)
             return
-        if self._isLeader() and term == self.raftCurrentTerm:
+        if self._isLeader() and term == own_term:
             raise ForeignLeader(f"two leaders in one term, {term}")
-        if term > self.raftCurrentTerm:
+        if term > own_term:
             self._SyncObj__transferInProgress = False
             self._SyncObj__setCurrentTerm(term, None)
         now = library.now()
-        if self.leader_id() == node.id:
+        if self._SyncObj__raftLeader == node:
             self._note_gap(self._elections.leader_silence(now), now)
         if not self._SyncObj__transferInProgress:
             self._SyncObj__raftElectionDeadline = now + self._SyncObj__generateRaftTimeout()

@@ -9,7 +9,8 @@ nothing closes.
 from __future__ import annotations
 
 import sys
-from typing import Any
+import time
+from typing import Any, NamedTuple
 
 from ottla.core.errors import ConfigError, InvariantError
 
@@ -20,7 +21,6 @@ sys.modules["cryptography"] = None  # type: ignore[assignment]  # an import rais
 try:
     import pysyncobj.syncobj as syncobj
     from pysyncobj import SyncObj, SyncObjConf
-    from pysyncobj.node import Node
     from pysyncobj.transport import Transport
     from pysyncobj.version import VERSION
 finally:
@@ -57,6 +57,12 @@ def require_supported(version: str) -> None:
         )
 
 
+class Node(NamedTuple):
+    """Replaces the library's class, which runs Python code for every hash and comparison."""
+
+    id: int
+
+
 class _NoPickle:
     """Replaces `pickle` in the library, because loading a pickle runs code that its author
     chose."""
@@ -67,11 +73,12 @@ class _NoPickle:
 
 def now() -> float:
     """The library's clock in seconds. Tests replace `syncobj.monotonicTime`."""
-    seconds: float = syncobj.monotonicTime()
-    return seconds
+    return float(syncobj.monotonicTime())
 
 
 require_supported(VERSION)
 syncobj.createJournal = lambda journal: journal  # `journalFile` holds our Journal itself
+syncobj.Node = Node
+syncobj.monotonicTime = time.monotonic
 syncobj.pickle = _NoPickle()
 syncobj.PIPE_NOTIFIER_ENABLED = False

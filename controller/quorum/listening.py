@@ -150,12 +150,15 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         )
         context.send_initial_metadata(((WELCOME, welcome.SerializeToString()),))
         shown = b"" if self._tls is None else shown_chain(context)
+        encoded = None
         try:
             for batch in request_iterator:
                 if self._tls is not None and (fault := self._tls.revocation_of(shown)):
                     self._refusals.warn(context.peer(), fault)
                     break
-                messages = [decode_message(message) for message in batch.messages]
+                if encoded is None or batch.messages != encoded:  # an idle voter repeats itself
+                    encoded = batch.messages
+                    messages = [decode_message(message) for message in encoded]
                 if not self._is_current(link):
                     break
                 if batch.HasField("timestamp_ms"):

@@ -24,6 +24,7 @@ from controller.quorum import library
 from controller.quorum.commands import voters_of
 from controller.quorum.journal import Entry
 from controller.quorum.voter_set import VoterHistory, VoterNode, VoterSet
+from ottla.core import checked
 from ottla.core.addresses import Address
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
@@ -44,7 +45,6 @@ class Members:
     def __init__(
         self, node_id: int, directory_id: Uuid, configured: VoterSet, *, is_founder: bool
     ) -> None:
-        self.changed = True
         self.learner: tuple[int, VoterNode] | None = None
         self._node_id = node_id
         self.directory_id = directory_id
@@ -54,6 +54,20 @@ class Members:
         self._commit_index = 0
         self._told: tuple[int, VoterSet] | None = None
         self._settled = False  # this voter has heard from a leader in the current set
+        self._on_change()
+
+    def _on_change(self) -> None:
+        self.changed = True
+        self._directories = self._find_directories()
+        self._may_lead = self.is_in(self.voters)
+
+    def _find_directories(self) -> dict[int, set[Uuid | None]]:
+        """The log directories of each node whose messages are accepted."""
+        found: dict[int, set[Uuid | None]] = {}
+        for known in self._known_sets():
+            for node_id, node in known.voters.items():
+                found.setdefault(node_id, set()).add(node.directory_id)
+        return found
 
     # The set in the log
 
@@ -95,21 +109,24 @@ class Members:
 
     def note_commit(self, commit_index: int) -> None:
         """The entries up to `commit_index`, inclusive, are committed."""
-        if self._commit_index < min(commit_index, self.index):
-            self.changed = True
-        self._commit_index = commit_index
+        before, self._commit_index = self._commit_index, commit_index
+        if before < commit_index and before < self.index:
+            self._on_change()
+        if checked.is_on:
+            computed = self._find_directories(), self.is_in(self.voters)
+            checked.compare(self, (self._directories, self._may_lead), computed)
 
     def _on_new_set(self) -> None:
         if self._told is not None and self._told[0] <= self.index:
             self._told = None
-        self.changed = True
+        self._on_change()
 
     # This node
 
     def may_lead(self) -> bool:
         """Whether the current set contains this node with this disk. Only such a node holds
         elections."""
-        return self.is_in(self.voters)
+        return self._may_lead
 
     def is_in(self, voters: VoterSet) -> bool:
         """Whether that set contains this node with this disk."""
@@ -130,7 +147,7 @@ class Members:
     def fault_of(self, node_id: int, directory_id: Uuid) -> str | None:
         """Why this voter rejects that node with that log directory; None if it accepts the node.
         Any thread may call this."""
-        known = {node.directory_id for node in self._nodes_of(node_id)}
+        known = self._directories.get(node_id, ())
         if directory_id in known or known == {None}:
             return None
         if not known:
@@ -142,7 +159,7 @@ class Members:
         )
 
     def is_known(self, node_id: int) -> bool:
-        return any(node_id in known for known in self._known_sets())
+        return node_id in self._directories
 
     def peers(self) -> dict[int, tuple[Address, ...]]:
         """The nodes to dial, each with all its known addresses."""
@@ -178,13 +195,13 @@ class Members:
 
     def set_learner(self, learner: tuple[int, VoterNode] | None) -> None:
         self.learner = learner
-        self.changed = True
+        self._on_change()
 
     def settle(self, leader_id: int) -> None:
         """Note that this voter has heard from that leader."""
         if not self._settled and leader_id in self.voters:
             self._settled = True
-            self.changed = True
+            self._on_change()
 
     def learn_of(self, index: int, encoded: bytes) -> None:
         """Note a committed set that another voter sent. It decides only whose messages are
@@ -197,7 +214,7 @@ class Members:
             _log.error("another voter sent a set of voters that cannot be read: %s", error)
             return
         self._told = (index, voters)
-        self.changed = True
+        self._on_change()
         if self.may_lead() and self._node_id not in voters:
             _log.warning(
                 "this node was removed from the quorum, whose voters are %s: add it again, or "

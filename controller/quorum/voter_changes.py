@@ -190,6 +190,9 @@ class VoterChanges:
             self._end(change)
             change.done(Refused(self._leader.leader_id()))
 
+    def is_under_way(self) -> bool:
+        return self._change is not None
+
     def next_deadline(self) -> float:
         return float("inf") if self._change is None else self._change.deadline
 

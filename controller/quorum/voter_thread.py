@@ -473,27 +473,27 @@ class VoterThread:
             )
 
     def _take_events(self, engine: GuardedSyncObj, seconds: float) -> bool:
-        """Wait for events and pass them to the engine. Returns False when the thread must end."""
+        """Pass events to the engine until a turn is due. Returns False when the thread must end."""
+        due = library.now() + seconds
         for _ in range(EVENTS_PER_TURN_MAX):
             try:
-                event = self._inbox.get(timeout=seconds) if seconds else self._inbox.get_nowait()
+                event = self._inbox.get(timeout=max(0.0, due - library.now()))
             except queue.Empty:
                 break
-            if isinstance(event, Stop):
+            if isinstance(event, Received):
+                if not self._receive(engine, event):
+                    continue
+            elif isinstance(event, Stop):
                 return False
-            self._take(engine, event)
-            seconds = 0.0
-        self._drained.set()
+            else:
+                self._take(engine, event)
+            due = float("-inf")
+        if not self._drained.is_set():
+            self._drained.set()
         return True
 
     def _take(self, engine: GuardedSyncObj, event: Event) -> None:
         match event:
-            case Received(peer_id, directory_id, messages):
-                # The set of voters or the level may have changed since that voter connected.
-                if engine.members.fault_of(peer_id, directory_id) is None and self._supports(
-                    peer_id
-                ):
-                    self._receive(engine, peer_id, messages)
             case ToldVoters(index, voters):
                 engine.members.learn_of(index, voters)
             case Submitted(entries, done):
@@ -528,20 +528,26 @@ class VoterThread:
                 describe(replace(found, voter_set=self._with_current_addresses(found.voter_set)))
             case Resign(wanted):
                 self._resigning = wanted
-            case Stop():
-                pass  # `_take_events` ends the thread
+            case Received() | Stop():
+                pass  # `_take_events` handles them
 
-    def _receive(self, engine: GuardedSyncObj, peer_id: int, messages: list[Message]) -> None:
-        """A leader with another history is ignored for a while. It does not end this voter
-        (SAFETY.md, rule 23)."""
-        if self._is_ignored(peer_id):
-            return
+    def _receive(self, engine: GuardedSyncObj, event: Received) -> bool:
+        """Returns whether a turn must follow. A leader with another history is ignored for a while.
+        It does not end this voter (SAFETY.md, rule 23)."""
+        peer_id, needs_turn = event.peer_id, False
+        # The set of voters or the level may have changed since that voter connected.
+        if engine.members.fault_of(peer_id, event.directory_id) or not self._supports(peer_id):
+            return True
+        if self._ignored_until and self._is_ignored(peer_id):
+            return True
         try:
-            for message in messages:
-                engine.receive(peer_id, message)
+            for message in event.messages:
+                needs_turn |= engine.receive(peer_id, message)
         except ForeignLeader as error:
             _log.error("the messages of voter %d are ignored: %s", peer_id, error)
             self._ignored_until[peer_id] = library.now() + IGNORE_SECONDS
+            return True
+        return needs_turn
 
     def _supports(self, peer_id: int) -> bool:
         """Whether a connected voter supports the finalized level."""

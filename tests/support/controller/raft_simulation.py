@@ -241,10 +241,10 @@ class Simulation:
                 self._delivered[source, target] = sequence
                 message = decode_message(raft_pb2.Message.FromString(data))
                 try:
-                    voter.engine.receive(source, message)
+                    if voter.engine.receive(source, message):
+                        voter.due = now
                 except SimulatedCrash:
                     self._crash_in_midst(target)
-                voter.due = now
 
     def _crash_in_midst(self, voter_id: int) -> None:
         self.counts["crash within a disk operation"] += 1

@@ -72,10 +72,10 @@ def test_a_voter_that_called_before_a_level_was_finalized_is_not_heard_after_it(
         Any,
         SimpleNamespace(
             members=SimpleNamespace(fault_of=lambda *_: None),
-            receive=lambda peer_id, message: received.append(message),
+            receive=lambda peer_id, message: received.append(message) is None,
         ),
     )
-    voter({2: FIRST_RELEASE}, level)._take(engine, Received(2, b"b" * 16, [VOTE]))
+    voter({2: FIRST_RELEASE}, level)._receive(engine, Received(2, b"b" * 16, [VOTE]))
     assert received == [VOTE] * heard
 
 
