@@ -43,6 +43,8 @@ class Copier:
         self._context = context
         self._open_source = open_source
         self._copies: dict[Partition, tuple[PartitionCopy, MirroredTopic]] = {}
+        self._due: set[Partition] = set()
+        """Those whose start must move, or whose stop must be stored."""
         self._routers: dict[str, tuple[Router, asyncio.Task[None]]] = {}
         self._earlier_bytes: Counter[str] = Counter()
         self._has_changed = asyncio.Event()
@@ -101,7 +103,8 @@ class Copier:
         if topic is not None:
             may_copy = partial(self._may_copy, topic.topic_id, topic.link)
             since_ms = 0 if topic.is_adopted else topic.since_timestamp_ms
-            self._copies[partition] = PartitionCopy(partition, may_copy, since_ms), topic
+            copy = PartitionCopy(partition, may_copy, since_ms, self._due.add)
+            self._copies[partition] = copy, topic
 
     def _assign(self, group: asyncio.TaskGroup) -> None:
         state = self._context.state
@@ -139,14 +142,27 @@ class Copier:
     async def _tick(self) -> None:
         while True:
             await asyncio.sleep(TICK_MS / 1000)
+            await for_each([*self._due], self._forget_if_done)
+            if not self._due:
+                continue
             for step in (self._follow_starts, self._store_stops):
                 with contextlib.suppress(ProtocolError):  # the next tick repeats it
                     await step()
 
+    def _forget_if_done(self, partition: Partition) -> None:
+        if partition in self._copies:
+            copy, topic = self._copies[partition]
+            if copy.starts_too_low or (copy.stop_reason and topic.state is MirrorState.MIRRORING):
+                return
+        self._due.discard(partition)
+
+    def _due_copies(self) -> list[tuple[PartitionCopy, MirroredTopic]]:
+        return [self._copies[one] for one in self._due if one in self._copies]
+
     async def _store_stops(self) -> None:
         stopped = {
-            partition.topic: replace(topic, state=MirrorState.STOPPED, reason=copy.stop_reason)
-            for partition, (copy, topic) in self._copies.items()
+            copy.partition.topic: replace(topic, state=MirrorState.STOPPED, reason=copy.stop_reason)
+            for copy, topic in self._due_copies()
             if copy.stop_reason and topic.state is MirrorState.MIRRORING
         }
         if stopped:
@@ -165,7 +181,7 @@ class Copier:
             if not partition.usable_log.config.is_tiered:
                 advance_start(partition, offset, "the mirror's source has deleted them")
 
-        await for_each((copy for copy, _ in self._copies.values()), follow)
+        await for_each((copy for copy, _ in self._due_copies()), follow)
         if floors:
             archive = self._context.controller.archive
             await ask(archive.delete_before(floors, _COMMAND_MS_MAX), _COMMAND_MS_MAX)

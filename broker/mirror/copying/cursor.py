@@ -109,6 +109,11 @@ class Cursor:
     def on_appended(self, end_offset: int, source_leader_epoch: int) -> None:
         self._last_batch = end_offset, source_leader_epoch
 
+    def on_unchanged(self, now_ms: int) -> None:
+        """At this time, the source was still as in the last response."""
+        if self.source is not None and not self.source.end:
+            self._unwritten_ms = now_ms
+
     def on_diverging(self, copy: Span, epoch_end_offset: int) -> None:
         if epoch_end_offset < copy.end:
             raise CannotCopy(

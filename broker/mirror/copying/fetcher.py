@@ -1,4 +1,9 @@
-"""Fetches from one broker of a source, with one request at a time for all its partitions."""
+"""Fetches from one broker of a source, with one request at a time for all its partitions.
+
+A request names all partitions. When all copies are complete and no records arrive, it also opens a
+fetch session (KIP-227). The following requests name no partition, and only wait for a change. After
+a change, a full request closes the session. Records are thus copied only from full responses.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +14,13 @@ from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.mirror.copying.cursor import Span
-from broker.mirror.copying.partition_copy import COMPARED_BYTES, POLL_MS_MAX, Fetched, PartitionCopy
+from broker.mirror.copying.partition_copy import (
+    COMPARED_BYTES,
+    POLL_MS_MAX,
+    Fetched,
+    IdlePeriod,
+    PartitionCopy,
+)
 from broker.mirror.source import Source, SourceError, lacks_right
 from broker.replication.throttle import UNLIMITED, Throttle
 from ottla.client.errors import ConnectionLostError, check_code, protocol_error, sentence
@@ -44,7 +55,11 @@ STEADY_INTERVAL_MS: Final = 50
 """Between the starts of requests while the copies keep up. Fewer and larger appends cost less."""
 BACKLOG_PARTITIONS_MAX: Final = 64
 """Few partitions with a backlog fill a response. The others are then fetched each WAIT_MS_MAX."""
+IDLE_PERIOD_MS_MAX: Final = 60_000
+"""Then a full request follows, even if the session has reported nothing."""
 _IDLE_MS: Final = 100
+_OPEN_SESSION: Final = 0
+_NO_SESSION: Final = -1
 _QUOTA_MS_MAX: Final = 30_000
 _TOPIC_ID_VERSION: Final = 13
 _PARTITIONS_PER_TURN: Final = 100
@@ -112,12 +127,25 @@ class Fetcher:
         self._on_failure = on_failure
         self._all_due_ms = 0
         self._connection: Connection | None = None  # only the source's thread uses it
+        self._session_id = 0
+        self._was_idle = False
+        """Whether the last full response had nothing new."""
+        self._idle = IdlePeriod(0)
+
+    def wake(self) -> None:
+        """Make the next request a full one, because `routes` or the local metadata have changed."""
+        self._idle.is_over = True
 
     async def run(self) -> None:
         """Runs until cancelled."""
         try:
             while True:
-                wait_ms = await self._fetch()
+                try:
+                    wait_ms = await self._fetch()
+                except SourceError as error:
+                    for copy in [*self.routes]:
+                        self._fail(copy, error.message)
+                    wait_ms = _IDLE_MS
                 await asyncio.sleep(wait_ms / 1000)
         finally:
             self._source.close()
@@ -132,19 +160,26 @@ class Fetcher:
         recent = sum(copy.uncommitted_bytes(began_ms - RECENT_MS) for copy in self.routes)
         if recent >= limits.share_bytes:
             return interval_ms / 4
+        self._idle = IdlePeriod(began_ms)
         asked, is_urgent = await self._ask(began_ms)
         if not asked:
             return interval_ms if is_urgent else _IDLE_MS
         poll_ms = min(max(WAIT_MS_MAX, 2 * len(asked)), POLL_MS_MAX)
-        try:
-            found, quota_ms = await self._source.call(
-                self._exchange, asked, 0 if is_urgent else poll_ms, limits.response_bytes
-            )
-        except SourceError as error:
-            for copy in [*self.routes]:
-                self._fail(copy, error.message)
-            return _IDLE_MS
+        found, quota_ms = await self._source.call(
+            self._exchange,
+            asked,
+            0 if is_urgent or self._session_id else poll_ms,
+            limits.response_bytes,
+        )
+        self._idle.confirmed_ms = self._clock.now_ms()
         size = await self._apply(asked, found, is_throttled=quota_ms > 0)
+        self._was_idle = (
+            not (size or quota_ms or is_urgent)
+            and len(found) == len(self.routes)
+            and all(copy.is_complete for copy in self.routes)
+        )
+        if self._was_idle and self._session_id and not self._idle.is_over:
+            quota_ms = await self._wait_for_change(poll_ms)
         left_ms = 0
         if size < COMPARED_BYTES:
             if not (is_urgent or any(one.cannot_wait for one in asked)):
@@ -153,6 +188,22 @@ class Fetcher:
         elif self._all_due_ms == began_ms:  # this request named all partitions
             self._all_due_ms = self._clock.now_ms() + WAIT_MS_MAX
         return max(0, left_ms, min(quota_ms, _QUOTA_MS_MAX))
+
+    async def _wait_for_change(self, poll_ms: int) -> int:
+        """Returns the delay that the source's quota demands."""
+        period, session_epoch = self._idle, 0
+        until_ms = period.confirmed_ms + IDLE_PERIOD_MS_MAX
+        for copy in self.routes:
+            copy.begin_idle(period)
+        while not period.is_over and (began_ms := self._clock.now_ms()) < until_ms:
+            session_epoch += 1
+            response = await self._source.call(self._poll_session, session_epoch, poll_ms)
+            if response.responses or response.error_code or response.throttle_time_ms:
+                self._was_idle = False
+                return response.throttle_time_ms
+            period.confirmed_ms = now_ms = self._clock.now_ms()
+            await asyncio.sleep(max(0, began_ms + STEADY_INTERVAL_MS - now_ms) / 1000)
+        return 0
 
     async def _ask(self, now_ms: int) -> tuple[list[_Asked], bool]:
         """The partitions to fetch, and whether one of them needs another request soon."""
@@ -208,14 +259,29 @@ class Fetcher:
             copy.interrupt(problem)
             self._on_failure()
 
-    def _exchange(
-        self, cluster: Cluster, asked: Sequence[_Asked], wait_ms: int, bytes_max: int
-    ) -> tuple[dict[TopicPartition, PartitionData], int]:
-        """Runs in the source's thread. Also returns the delay that the source's quota demands."""
+    def _take_connection(self, cluster: Cluster) -> Connection:
+        """The caller stores it again after a successful exchange."""
         before, self._connection = self._connection, None
         connection = cluster.connection(self._broker_id)
         if before is not None and before is not connection:  # every partition must learn of that
             raise ConnectionLostError(f"the connection to {connection.address} was lost")
+        return connection
+
+    def _poll_session(self, cluster: Cluster, session_epoch: int, wait_ms: int) -> FetchResponse:
+        """Runs in the source's thread. The response has at most one batch."""
+        connection = self._take_connection(cluster)
+        request = FetchRequest(max_wait_ms=wait_ms, min_bytes=1, max_bytes=1)
+        request.session_id, request.session_epoch = self._session_id, session_epoch
+        sent = connection.send(ApiKey.FETCH, request, version=_TOPIC_ID_VERSION)
+        response = connection.receive(sent, FetchResponse)
+        self._connection = connection
+        return response
+
+    def _exchange(
+        self, cluster: Cluster, asked: Sequence[_Asked], wait_ms: int, bytes_max: int
+    ) -> tuple[dict[TopicPartition, PartitionData], int]:
+        """Runs in the source's thread. Also returns the delay that the source's quota demands."""
+        connection = self._take_connection(cluster)
         topics = [
             FetchTopic(name, topic_id, [one.request for one in run])
             for (name, topic_id), run in groupby(asked, lambda one: one.topic)
@@ -224,11 +290,14 @@ class Fetcher:
         # With ids, no response can come from a topic that was recreated under the same name.
         has_ids = all(map(any, names)) and connection.serves(ApiKey.FETCH, _TOPIC_ID_VERSION)
         request = FetchRequest(max_wait_ms=wait_ms, min_bytes=1, max_bytes=bytes_max, topics=topics)
+        request.session_id, self._session_id = self._session_id, 0  # this closes the session
+        request.session_epoch = _OPEN_SESSION if self._was_idle and has_ids else _NO_SESSION
         sent = connection.send(
             ApiKey.FETCH, request, version=_TOPIC_ID_VERSION if has_ids else None
         )
         response = connection.receive(sent, FetchResponse)
         check_code(response.error_code, "a fetch")
+        self._session_id = response.session_id
         found = {
             (topic.topic or names.get(topic.topic_id, ""), data.partition_index): data
             for topic in response.responses

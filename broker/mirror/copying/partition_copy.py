@@ -82,16 +82,32 @@ class Fetched:
     diverging_offset: int | None = None
 
 
+@dataclass(slots=True)
+class IdlePeriod:
+    """Shared by all copies of a fetcher while the source reports no change for any of them."""
+
+    confirmed_ms: int
+    """When the source last did so."""
+    is_over: bool = False
+
+
 class PartitionCopy:
     """Performs what the partition's cursor decides. A failure here concerns only this partition.
 
     `may_copy` reads the metadata, in the same turn of the event loop as each append. The log has
     only records that were copied after `since_timestamp_ms`, which is 0 if that is unknown.
+    `on_due` is called when the copy stops, and when it finds that its start must move.
     """
 
     def __init__(
-        self, partition: Partition, may_copy: Callable[[], bool], since_timestamp_ms: int
+        self,
+        partition: Partition,
+        may_copy: Callable[[], bool],
+        since_timestamp_ms: int,
+        on_due: Callable[[Partition], None],
     ) -> None:
+        self._on_due = on_due
+        self._idle: IdlePeriod | None = None
         self.partition = partition
         self.may_copy = may_copy
         self.cursor = Cursor()
@@ -120,17 +136,45 @@ class PartitionCopy:
         return self.cursor.source is not None and self.cursor.source.end > self._end_offset
 
     @property
+    def is_complete(self) -> bool:
+        """Whether the copy has all that the source had in its last response."""
+        return self.is_verified and not (self.has_backlog or self.problem)
+
+    @property
+    def starts_too_low(self) -> bool:
+        source, partition = self.cursor.source, self.partition
+        if source is None or not (self.is_verified and partition.is_leader):
+            return False
+        return source.start > partition.start_offset and self.may_copy()
+
+    def begin_idle(self, period: IdlePeriod) -> None:
+        """The next request or interruption ends the period."""
+        self._idle = period
+
+    def _note_idle(self, *, is_over: bool) -> None:
+        """Apply the last confirmation of the idle period like a response without records."""
+        if (period := self._idle) is None:
+            return
+        self._contact_ms = now_ms = period.confirmed_ms
+        self.lag.note(position=self._end_offset, source_end=self._end_offset, now_ms=now_ms)
+        self.cursor.on_unchanged(now_ms)
+        if is_over:
+            self._idle, period.is_over = None, True
+
+    @property
     def _span(self) -> Span:
         return Span(self.partition.start_offset, self.partition.log_end_offset)
 
     def interrupt(self, problem: str = "") -> None:
         """Drop the response that is under way, and compare with the source before the next copy."""
+        self._note_idle(is_over=True)
         self._request, self.problem = None, problem
         self.cursor.on_interrupted()
 
     def stop(self, reason: str) -> None:
         self.interrupt()
         self.stop_reason = f"partition {self.partition.index}: {reason}"
+        self._on_due(self.partition)
 
     def uncommitted_bytes(self, since_ms: int | None = None) -> int:
         """The size of the appends that wait for the disk or the followers."""
@@ -162,6 +206,7 @@ class PartitionCopy:
 
     def request(self, source_leader_epoch: int) -> FetchPartition:
         """The partition's part of the next Fetch. `is_due` must be true."""
+        self._note_idle(is_over=True)
         if self._leader_epoch != self.partition.leader_epoch:
             self._leader_epoch = self.partition.leader_epoch
             self.interrupt()
@@ -217,17 +262,21 @@ class PartitionCopy:
             if self.is_verified:
                 source_end = fetched.source.end
                 self.lag.note(position=self._end_offset, source_end=source_end, now_ms=now_ms)
+        finally:
+            if self.starts_too_low:
+                self._on_due(self.partition)
 
     def due_start_offset(self) -> int | None:
         """Where the copy must start in order to follow the source, if it starts lower."""
         source, partition = self.cursor.source, self.partition
-        if source is None or not (self.is_verified and partition.is_leader):
+        if source is None or not self.starts_too_low:
             return None
         offset = min(source.start, partition.high_watermark)
-        return offset if offset > partition.start_offset and self.may_copy() else None
+        return offset if offset > partition.start_offset else None
 
     def report(self) -> CopyReport:
         """Raises KAFKA_STORAGE_ERROR if the replica is offline."""
+        self._note_idle(is_over=False)
         partition, source, now_ms = self.partition, self.cursor.source, self._clock.now_ms()
         contact_age_ms = None if self._contact_ms is None else now_ms - self._contact_ms
         behind_ms = now_ms - self.lag.complete_ms

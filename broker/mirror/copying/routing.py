@@ -43,6 +43,8 @@ class Router:
             copy.interrupt()
             self._is_stale.set()
         self._copies = copies
+        for fetcher in self._fetchers.values():
+            fetcher.wake()
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -103,6 +105,7 @@ class Router:
                 self._remove(copy)
                 copy.interrupt(copy.problem)
                 routes[copy] = route
+                self._fetchers[leader_id].wake()
 
     def _wait(self, copy: PartitionCopy, code: ErrorCode) -> None:
         self._remove(copy)

@@ -110,6 +110,9 @@ class ModelSource:
         self.is_down = False
         self.bytes_max = 1 << 30
         self.requests = []
+        self.sessions = {}
+        """By id: the full request, its response, and the epochs to come."""
+        self.sessions_max = 10
         self._wait_ms = 0
 
     def fits(self, link):
@@ -144,6 +147,25 @@ class ModelSource:
         return request
 
     def receive(self, request, response_type):
+        if request.session_epoch > 0:
+            return self._respond_in_session(request)
+        self.sessions.pop(request.session_id, None)
+        response = self._respond(request)
+        if request.session_epoch == 0 and len(self.sessions) < self.sessions_max:
+            response.session_id = len(self.requests)
+            self.sessions[response.session_id] = request, response, count(1)
+        return response
+
+    def _respond_in_session(self, request):
+        if request.session_id not in self.sessions:
+            return FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+        full, before, epochs = self.sessions[request.session_id]
+        assert request.session_epoch == next(epochs)
+        full.max_wait_ms = request.max_wait_ms
+        response = self._respond(full)
+        return FetchResponse() if response.responses == before.responses else response
+
+    def _respond(self, request):
         (asked,), size, found = request.topics, 0, []
         for one in asked.partitions:
             left = min(request.max_bytes, self.bytes_max) - size
