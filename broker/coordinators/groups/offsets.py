@@ -100,7 +100,9 @@ def append_offsets(
             expire_timestamp_ms=expire_ms,
             topic_id=offset.topic_id if expire_ms is None else NIL_UUID,
         )
-        turn.append(OffsetRecord(request.group_id, offset.topic, offset.partition, committed))
+        turn.records.append(
+            OffsetRecord(request.group_id, offset.topic, offset.partition, committed)
+        )
         codes.append(ErrorCode.NONE)
     return codes
 

@@ -18,6 +18,7 @@ from broker.common.restore_mark import RESTORE_MARK_KEY
 from broker.coordinators.groups.all_kinds import COMMON_KINDS, Kinds, all_kinds
 from broker.coordinators.groups.kind import RecordFormat
 from broker.coordinators.groups.stored import (
+    TEXT_BYTES_MAX,
     CommittedOffset,
     GroupPart,
     OffsetRecord,
@@ -61,10 +62,8 @@ _add_formats(COMMON_KINDS)
 def encode(record: Record) -> tuple[bytes, bytes | None]:
     """Return key and value. Raises ValueError if a text is longer than 32,767 bytes."""
     if isinstance(record, OffsetRecord):
-        key = OffsetCommitKey(record.group_id, record.topic, record.partition)
-        committed = record.committed
-        value = None if committed is None else _encode_offset(committed)
-        return VERSION.pack(_OFFSET_KEY) + key.encode(_OFFSET_KEY), value
+        value = None if record.committed is None else _encode_offset(record.committed)
+        return _encode_key(record), value
     if isinstance(record, GroupPart):
         if record.kind not in _FORMATS:
             _add_formats(all_kinds())
@@ -136,7 +135,28 @@ def _decode_usual_offset(data: bytes) -> CommittedOffset | None:
     )
 
 
+def _encode_key(record: OffsetRecord) -> bytes:
+    group, topic = record.group_id.encode(), record.topic.encode()
+    if max(len(group), len(topic)) > TEXT_BYTES_MAX:
+        raise ValueError(f"a group id or a topic name has more than {TEXT_BYTES_MAX} bytes")
+    start = _KEY_START.pack(_OFFSET_KEY, len(group)) + group
+    return start + VERSION.pack(len(topic)) + topic + _INT32.pack(record.partition)
+
+
 def _encode_offset(committed: CommittedOffset) -> bytes:
+    """Writes the format of `_decode_usual_offset` itself, because consumers commit all the time."""
+    metadata = committed.metadata.encode()
+    is_plain = committed.expire_timestamp_ms is None and committed.mirror_period is None
+    if not is_plain or committed.topic_id == NIL_UUID or len(metadata) >= 127:
+        return _encode_any_offset(committed)
+    start = _VALUE_START.pack(
+        _OFFSET_VALUE_WITH_TOPIC_ID, committed.offset, committed.leader_epoch, len(metadata) + 1
+    )
+    timestamp = _INT64.pack(committed.commit_timestamp_ms)
+    return start + metadata + timestamp + _TOPIC_ID_TAG + committed.topic_id
+
+
+def _encode_any_offset(committed: CommittedOffset) -> bytes:
     value = OffsetCommitValue(
         offset=committed.offset,
         leader_epoch=committed.leader_epoch,

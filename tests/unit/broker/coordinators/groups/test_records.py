@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import struct
+from dataclasses import replace
 
 import pytest
 from hypothesis import given
@@ -51,6 +52,14 @@ RECORDS = st.builds(GroupRecord, TEXT, st.none() | GROUPS) | st.builds(
 def test_every_record_survives_the_log(record: Record) -> None:
     key, value = encode(record)
     assert decode(key, value) == record
+
+
+@given(OFFSETS, st.sampled_from(["", "x" * 126, "x" * 127, "é" * 64]))
+def test_an_offset_has_the_bytes_of_the_generated_codec(offset: CommittedOffset, note: str) -> None:
+    offset = replace(offset, metadata=note)
+    key, value = encode(OffsetRecord(note, "t", 3, offset))
+    assert key[2:] == records.OffsetCommitKey(note, "t", 3).encode(1)
+    assert value == records._encode_any_offset(offset)
 
 
 def text(value: str) -> bytes:
