@@ -42,7 +42,7 @@ from controller.sessions import BrokerSession, Sessions
 from controller.settings import ControllerSettings
 from controller.staging import OBJECTS_PER_STEP
 from controller.state import BrokerRegistration
-from controller.tasks import single_error, start_in
+from controller.tasks import repeat, single_error, start_in
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.slicing import Steps, run_steps
@@ -92,6 +92,7 @@ class ActiveController:
         )
         self._leadership = Leadership(None, 0, False)
         self._is_stuck = False
+        self._ticked_ms = 0
         self._leadership_changed = asyncio.Event()
         self._must_reach: dict[int, int] = {}
         """For each fenced broker, the offset that it must have applied before it is unfenced."""
@@ -121,7 +122,8 @@ class ActiveController:
         async with asyncio.TaskGroup() as group:
             self._group = group
             try:
-                group.create_task(self._tick())
+                self._ticked_ms = self._clock.now_ms()
+                group.create_task(repeat(TICK_MS / 1000, self._tick))
                 group.create_task(self._restore_preferred_leaders())
                 while True:
                     await self._leadership_changed.wait()
@@ -365,33 +367,35 @@ class ActiveController:
     def _spawn(self, work: Coroutine[object, object, None]) -> None:
         start_in(self._group, work)
 
-    async def _tick(self) -> None:
+    def _tick(self) -> None:
         """Ping the quiet brokers, and fence those whose leases have expired."""
-        last_ms = self._clock.now_ms()
-        while True:
-            await asyncio.sleep(TICK_MS / 1000)
-            now_ms = self._clock.now_ms()
-            self._leases.note_own_delay(now_ms - last_ms - TICK_MS, now_ms)
-            if now_ms - last_ms > STALL_MS:
-                self._leases.extend(now_ms - last_ms - STALL_MS, now_ms)
-            last_ms = now_ms
-            if self.controller_epoch is None:
-                continue
-            for broker_id in self._leases.due_for_ping(now_ms):
-                self._ping(broker_id, now_ms)
-            for broker_id, broker_epoch, why in self._leases.expired(now_ms):
-                if broker_id not in self._busy:
-                    self._spawn(self._fence(broker_id, broker_epoch, why.value))
+        now_ms = self._clock.now_ms()
+        gap_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
+        self._leases.note_own_delay(gap_ms - TICK_MS, now_ms)
+        if self.controller_epoch is None:
+            return
+        if gap_ms > STALL_MS:
+            self._leases.extend(gap_ms - STALL_MS, now_ms)
+        for broker_id in self._leases.due_for_ping(now_ms):
+            self._ping(broker_id, now_ms)
+        for broker_id, broker_epoch, why in self._leases.expired(now_ms):
+            if broker_id not in self._busy:
+                self._spawn(self._fence(broker_id, broker_epoch, why.value))
 
     async def _restore_preferred_leaders(self) -> None:
         settings = self._settings
         check_ms = settings.leader_imbalance_check_ms
+        balanced_offset = None  # of the metadata in which the last check found nothing to do
         while settings.auto_leader_rebalance:
             await asyncio.sleep(
                 check_ms / 1000 if check_ms else settings.leader_imbalance_check_seconds
             )
-            is_due = self.controller_epoch is not None and await run_steps(self._imbalanced())
-            if is_due and self.controller_epoch is not None:
+            offset = self._image.offset
+            if self.controller_epoch is None or offset == balanced_offset:
+                continue
+            if not await run_steps(self._imbalanced()):
+                balanced_offset = offset
+            elif self.controller_epoch is not None:
                 command = pb.Command(
                     controller_epoch=self.controller_epoch,
                     elect_preferred_leaders=pb.ElectPreferredLeaders(),

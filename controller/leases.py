@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from controller.timeouts import UsualDelay
+from controller.timeouts import MARGIN, UsualDelay
 
 PING_AFTER_MS: Final = 250
 """A broker is pinged after this time without a sign of life."""
@@ -117,8 +117,9 @@ class Leases:
     # ---- time
 
     def note_own_delay(self, delay_ms: int, now_ms: int) -> None:
-        """This process was `delay_ms` late. Brokers often share its machine, or its load."""
-        if delay_ms < self._lease_ms:
+        """This process was `delay_ms` late. Brokers often share its machine, or its load.
+        A short delay extends no time-out."""
+        if min(self._ping_ms, self._lease_ms) / MARGIN < delay_ms < self._lease_ms:
             self._own_delay.note(delay_ms, now_ms)
 
     def extend(self, by_ms: int, now_ms: int) -> None:

@@ -1,9 +1,9 @@
-"""Helpers for task groups: starts work in one that may be ending, and unwraps single errors."""
+"""Helpers for tasks: periodic calls, work in a group that may be ending, and single errors."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
@@ -46,3 +46,29 @@ def start_in(
             pass
     work.close()
     return None
+
+
+async def repeat(seconds: float, tick: Callable[[], None]) -> None:
+    """Call `tick` after each pause, until it raises or the task is cancelled.
+
+    For frequent ticks: a timer costs a fraction of a task that sleeps and wakes up.
+    """
+    loop = asyncio.get_running_loop()
+    failed = loop.create_future()
+
+    def on_timer() -> None:
+        nonlocal timer
+        if failed.cancelled():
+            return
+        try:
+            tick()
+        except Exception as error:
+            failed.set_exception(error)
+        else:
+            timer = loop.call_later(seconds, on_timer)
+
+    timer = loop.call_later(seconds, on_timer)
+    try:
+        await failed
+    finally:
+        timer.cancel()

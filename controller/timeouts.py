@@ -70,9 +70,11 @@ class Stall:
         """`step` is the number of the thread's current step, or None if it has nothing to do."""
         if step is not None and step == self._step:
             self.duration_ms += min(now_ms - self._observed_at_ms, GAP_MS_MAX)
-            limit_ms = self._usual.timeout_ms(now_ms, STUCK_MS_MIN, STUCK_MS_MAX)
-            self.is_stuck = self.is_stuck or self.duration_ms >= limit_ms
+            if self.duration_ms >= STUCK_MS_MIN:
+                limit_ms = self._usual.timeout_ms(now_ms, STUCK_MS_MIN, STUCK_MS_MAX)
+                self.is_stuck = self.is_stuck or self.duration_ms >= limit_ms
         elif self.duration_ms:
-            self._usual.note(self.duration_ms, now_ms)
+            if MARGIN * self.duration_ms > STUCK_MS_MIN:  # a shorter step raises no limit
+                self._usual.note(self.duration_ms, now_ms)
             self.duration_ms, self.is_stuck = 0.0, False
         self._step, self._observed_at_ms = step, now_ms

@@ -6,13 +6,13 @@ loop would continue to respond to heartbeats, and the successor would fence the 
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from typing import Final
 
 from controller.active_controller import ActiveController
 from controller.quorum.members import NO_VOTER, OTHER_DIRECTORY
 from controller.quorum.metadata_log import WatchedVoter
+from controller.tasks import repeat
 from controller.timeouts import Stall
 from ottla.core.clock import Clock
 from ottla.core.problems import Problem, ProblemKind
@@ -39,9 +39,7 @@ class VoterWatch:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        while True:
-            await asyncio.sleep(WATCH_MS / 1000)
-            self.check()
+        await repeat(WATCH_MS / 1000, self.check)
 
     def check(self) -> None:
         """Call this every WATCH_MS."""

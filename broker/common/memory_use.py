@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import contextlib
 import mmap
+import os
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path, PurePosixPath
 from typing import Final
 
@@ -48,29 +50,36 @@ class Cgroup:
         )
 
     def _statistics(self, *names: str) -> int:
-        words = _read(self.folder / "memory.stat").split()
+        words = _read(f"{self.folder}/memory.stat").split()
         return sum(int(words[words.index(name) + 1]) for name in names if name in words)
 
     def _number(self, name: str) -> int:
-        text = _read(self.folder / name).strip()
+        text = _read(f"{self.folder}/{name}").strip()
         return int(text) if text.isdigit() else 0
 
 
 def cgroups_of(process: Path = _OWN, controller: str = "memory") -> Iterator[Cgroup]:
     """The cgroup of a process, and then its parents as far as they are visible."""
+    return iter(_cgroups(_read(f"{process}/cgroup"), _read(f"{process}/mountinfo"), controller))
+
+
+@lru_cache(maxsize=2)
+def _cgroups(memberships: str, mount_table: str, controller: str) -> tuple[Cgroup, ...]:
     paths: dict[int, PurePosixPath] = {}
-    for names, path in re.findall(r"(?m)^\d+:([^:]*):(.*)$", _read(process / "cgroup")):
+    for names, path in re.findall(r"(?m)^\d+:([^:]*):(.*)$", memberships):
         if not names or controller in names.split(","):
             paths[1 if names else 2] = PurePosixPath(path)
     if not paths:
-        return
+        return ()
     version = min(paths)  # a controller that version 1 has is absent from version 2
     kind = rf"cgroup \S+ \S*\b{controller}\b" if version == 1 else "cgroup2 "
-    mounts = re.findall(rf"(?m)^(?:\S+ ){{3}}(\S+) (\S+) .* - {kind}", _read(process / "mountinfo"))
+    mounts = re.findall(rf"(?m)^(?:\S+ ){{3}}(\S+) (\S+) .* - {kind}", mount_table)
+    found: list[Cgroup] = []
     for root, point in (map(_unescaped, mount) for mount in mounts):
         if paths[version].is_relative_to(root) and ".." not in paths[version].parts:
             inner = paths[version].relative_to(root)
-            yield from (Cgroup(Path(point, one), version) for one in (inner, *inner.parents))
+            found += (Cgroup(Path(point, one), version) for one in (inner, *inner.parents))
+    return tuple(found)
 
 
 def limiting_cgroup(process: Path = _OWN) -> tuple[Cgroup, int] | None:
@@ -81,7 +90,7 @@ def limiting_cgroup(process: Path = _OWN) -> tuple[Cgroup, int] | None:
 
 def process_bytes(pid: int) -> int:
     """The resident memory of a process without mapped files. 0 if it has ended."""
-    pages = _read(_PROCESSES / f"{pid}/statm").split()
+    pages = _read(f"{_PROCESSES}/{pid}/statm").split()
     return (int(pages[1]) - int(pages[2])) * mmap.PAGESIZE if pages else 0
 
 
@@ -89,8 +98,9 @@ def descendants(pid: int) -> list[int]:
     """The children of all threads of a process, and theirs."""
     found: list[int] = []
     with contextlib.suppress(OSError):
-        for thread in (_PROCESSES / f"{pid}/task").iterdir():
-            for child in map(int, _read(thread / "children").split()):
+        threads = f"{_PROCESSES}/{pid}/task"
+        for thread in os.listdir(threads):
+            for child in map(int, _read(f"{threads}/{thread}/children").split()):
                 found += [child, *descendants(child)]
     return found
 
@@ -101,9 +111,11 @@ def prefer_to_kill(pid: int) -> None:
         (_PROCESSES / f"{pid}/oom_score_adj").write_bytes(b"1000")
 
 
-def _read(path: Path) -> str:
+def _read(path: str) -> str:
+    """A node reads dozens of files a second. A `Path` for each would cost more than the read."""
     try:
-        return path.read_bytes().decode(errors="surrogateescape")
+        with open(path, "rb", buffering=0) as file:
+            return file.read().decode(errors="surrogateescape")
     except OSError:
         return ""
 

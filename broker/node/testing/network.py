@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 import weakref
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -99,11 +100,12 @@ class _CutPeer(Peer):
 
     def _end_when_silent(self, ended: threading.Event) -> None:
         silent_seconds = 0.0
-        while not ended.wait(_POLL_SECONDS):
+        while not ended.is_set():
             if self.is_cut() or self._has_lost_message:
                 silent_seconds += _POLL_SECONDS
                 if not self.is_cut() or silent_seconds >= _KEEPALIVE_SECONDS:
                     self._hang_up()
+            time.sleep(_POLL_SECONDS)
 
     def _is_gone(self, where: Address) -> bool:
         return not self.is_cut() and super()._is_gone(where) and not self.is_cut()

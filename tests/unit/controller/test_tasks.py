@@ -5,7 +5,8 @@ import warnings
 
 import pytest
 
-from controller.tasks import single_error, start_in
+from controller.tasks import repeat, single_error, start_in
+from tests.support.virtual_time import on_virtual_time
 
 
 async def fail(error: Exception) -> None:
@@ -84,3 +85,14 @@ def test_without_a_group_work_is_closed() -> None:
     assert start_in(None, work) is None
     with pytest.raises(RuntimeError, match="cannot reuse"):
         work.send(None)
+
+
+@on_virtual_time
+async def test_ticks_end_with_a_cancellation_or_an_error() -> None:
+    left = [1, 2, 3]
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(repeat(1, left.pop), 2.5)
+    await asyncio.sleep(5)
+    assert left == [1]
+    with pytest.raises(IndexError):
+        await repeat(1, left.pop)
