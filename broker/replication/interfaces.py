@@ -131,13 +131,20 @@ def view_of(info: PartitionMetadata) -> PartitionView:
 class Admission:
     """A pending check with the coordinator that a producer's transaction is open (KIP-890)."""
 
-    __slots__ = ("is_valid", "leader_epoch", "producer_id")
+    __slots__ = ("is_valid", "leader_epoch", "producer_epoch", "producer_id")
 
-    def __init__(self, producer_id: int, leader_epoch: int) -> None:
+    def __init__(self, producer_id: int, producer_epoch: int, leader_epoch: int) -> None:
         self.producer_id = producer_id
+        self.producer_epoch = producer_epoch
         self.leader_epoch = leader_epoch
         self.is_valid = True
         """False if a marker has ended the producer's transaction since the check began."""
+
+    def may_be_ended_by(self, marker: TransactionMarker) -> bool:
+        """A bumped marker ends a transaction of a lower producer epoch, unless none is higher."""
+        if marker.is_bumped and marker.producer_epoch <= self.producer_epoch < 2**15 - 1:
+            return False
+        return marker.producer_id == self.producer_id
 
 
 @dataclass(frozen=True, slots=True)

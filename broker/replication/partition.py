@@ -189,7 +189,7 @@ class Partition(Replica):
         )
         appended = self.append(memoryview(batch), acks=ACKS_ALL, internal=True)
         for admission in self._admissions:
-            if admission.producer_id == marker.producer_id:
+            if admission.may_be_ended_by(marker):
                 admission.is_valid = False
         return appended
 
@@ -239,7 +239,7 @@ class Partition(Replica):
         self.write_missed_markers()
         if self.usable_log.producers.has_open(producer_id, producer_epoch) and not even_if_open:
             return None
-        admission = Admission(producer_id, self.leader_epoch)
+        admission = Admission(producer_id, producer_epoch, self.leader_epoch)
         self._admissions.add(admission)
         return admission
 

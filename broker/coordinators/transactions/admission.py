@@ -5,10 +5,10 @@
 
 If a marker arrives while the request to the coordinator is under way, the response is useless. The
 marker may have ended this very transaction, and a batch after it would stay open for ever. The
-marker therefore invalidates the admission, and the leader asks the coordinator again. Usually the
-marker belongs to the previous transaction, for whose end the response waited. A refusal would cost
-more time, because clients retry only after a pause, franz-go after seconds. After `ATTEMPTS_MAX`
-requests the batch is refused with a code that lets the client retry.
+marker therefore invalidates the admission, and the leader asks the coordinator again. A refusal
+would cost more time, because clients retry only after a pause, franz-go after seconds. After
+`ATTEMPTS_MAX` requests the batch is refused with a code that lets the client retry. The admission
+stays valid if the marker's epoch proves that it ends an earlier transaction.
 
 With transaction.version 2, every transaction begins with sequence 0. If the partition does not know
 the producer, a later sequence means that the first batch is still on its way. The later batch gets

@@ -56,7 +56,7 @@ class FakePartition:
     def begin_admission(self, producer_id: int, producer_epoch: int) -> Admission | None:
         if self.is_open:
             return None
-        self.admissions.add(admission := Admission(producer_id, self.leader_epoch))
+        self.admissions.add(admission := Admission(producer_id, producer_epoch, self.leader_epoch))
         return admission
 
     def is_admitted(self, admission: Admission) -> bool:

@@ -18,6 +18,7 @@ from broker.coordinators.transactions.admission import Admissions, BatchOrigin
 from broker.coordinators.transactions.channel import TransactionChannel
 from broker.coordinators.transactions.records import VERSION_BUMPING
 from broker.coordinators.transactions.service import TransactionService
+from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from tests.support.steps import Steps
@@ -103,7 +104,7 @@ class Producer:
 
 
 def expected(cluster: CoordinatorWithLeaders) -> list[tuple[float, float]]:
-    following = (6.5, 8) if cluster.version == VERSION_BUMPING else (6, 7.5)
+    following = (5.5, 7) if cluster.version == VERSION_BUMPING else (6, 7.5)
     return [(4, 5.5), following, following]
 
 
@@ -124,6 +125,19 @@ async def test_records_of_other_producers_add_no_wait(cluster: CoordinatorWithLe
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(disturb())
         assert await producer.count() == expected(cluster)
+
+
+@pytest.mark.parametrize(
+    ("admitted", "marked", "is_bumped", "is_valid"),
+    [(5, 5, True, True), (5, 6, True, False), (5, 5, False, False), (32767, 32767, True, False)],
+)
+def test_an_admission_outlasts_only_the_marker_of_a_lower_epoch(
+    admitted: int, marked: int, is_bumped: bool, is_valid: bool
+) -> None:
+    partition = Host().partition(replicas=(1,))
+    admission = partition.begin_admission(7, admitted)
+    partition.append_marker(TransactionMarker(7, marked, 0, is_commit=True, is_bumped=is_bumped))
+    assert partition.is_admitted(admission) == is_valid
 
 
 async def decide_commit(cluster: CoordinatorWithLeaders) -> Any:
