@@ -55,6 +55,7 @@ async def repeat(seconds: float, tick: Callable[[], None]) -> None:
     """
     loop = asyncio.get_running_loop()
     failed = loop.create_future()
+    timer: asyncio.TimerHandle
 
     def on_timer() -> None:
         nonlocal timer

@@ -61,6 +61,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
 
     _SyncObj__transferInProgress: bool
     _SyncObj__raftElectionDeadline: float
+    _SyncObj__raftLeader: Node | None
 
     def __init__(
         self,
