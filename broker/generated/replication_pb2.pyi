@@ -61,6 +61,8 @@ class _FrameKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FrameKind.V
     """From metadata.version 27 on."""
     COMPACTED: _FrameKind.ValueType  # 7
     """From metadata.version 28 on."""
+    READERS: _FrameKind.ValueType  # 8
+    """From metadata.version 29 on."""
     SUBSCRIBED: _FrameKind.ValueType  # 16
     """Leader to follower."""
     DIVERGING: _FrameKind.ValueType  # 17
@@ -91,6 +93,8 @@ DISK_DELAY: FrameKind.ValueType  # 6
 """From metadata.version 27 on."""
 COMPACTED: FrameKind.ValueType  # 7
 """From metadata.version 28 on."""
+READERS: FrameKind.ValueType  # 8
+"""From metadata.version 29 on."""
 SUBSCRIBED: FrameKind.ValueType  # 16
 """Leader to follower."""
 DIVERGING: FrameKind.ValueType  # 17

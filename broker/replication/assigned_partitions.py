@@ -286,6 +286,7 @@ class AssignedPartitions:
         if partition.log is not None and partition.log.config != log_config:
             partition.log.configure(log_config)
             partition.wake_fetchers()  # tiering changes the start offset
+            partition.tick()  # durable mode has another disk delay
             if partition.flush_due:
                 partition.request_flush()
         if partition.machine.min_insync_replicas != min_insync:

@@ -254,6 +254,16 @@ class ReplicaCompaction:
             self._send(own)
         return self._limits
 
+    def next_exchange_ms(self, log: Log | None) -> int:
+        """The wall time from which `exchange` must be repeated, even without another event."""
+        if log is None or not (log.config.compacts and log.usable):
+            return NEVER
+        is_awaited = self._limits.wanted_offset > _report(log, 0).clean_offset
+        if is_awaited or log.damage.ranges or not self._context.has_reports:
+            return 0
+        pending = log.deletions.pending
+        return 0 if pending.expired_offset else pending.first_horizon_ms
+
     def _lead(self, log: Log, own: Report, due_offset: int) -> Limits:
         reports = self._reports = {
             one: self._reports.get(one, Report()) for one in self._machine.followers
@@ -265,8 +275,9 @@ class ReplicaCompaction:
             wanted_offset=max(one.wanted_offset for one in (own, *reports.values())),
             wait_ms_max=self._context.wait_ms_max,
         )
+        self._limits = limits
         for subscription in self._feed.subscriptions:
-            subscription.send_limits(limits)
+            subscription.session.send_limits(subscription, limits)
         return limits
 
     def _overdue_offset(self, log: Log) -> int:

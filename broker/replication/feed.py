@@ -1,4 +1,7 @@
-"""Supplies the batches that a partition's leader sends to its followers.
+"""The newest batches of a partition, for followers and consumers that keep up.
+
+They need no index look-up or file read. `Tail` keeps batches until they are sent to the followers.
+`RecentBatches` keeps small batches for consumers, for one second. Both share one memory limit.
 
 Followers do not fetch. A follower *subscribes* to a partition, and the leader then pushes batches
 to it over a *stream*: a connection that many partitions share.
@@ -7,77 +10,211 @@ to it over a *stream*: a connection that many partitions share.
 from __future__ import annotations
 
 import struct
-from typing import TYPE_CHECKING, Protocol
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable
+from operator import attrgetter, itemgetter
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from broker.replication.stream.frames import Buffer
-from broker.replication.tail import RecentBatches, Tail, TailBudget
 from ottla.core.errors import ErrorCode
+from ottla.record.batch import CONTROL_BIT
+from storage.segments.slices import FRESH_MS
 
 if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
     from storage.manifest.deletions import Limits
 
-_BATCH_START = struct.Struct(">qi")  # base offset, batch length
-_LAST_OFFSET_DELTA = struct.Struct(">i")
-_LAST_OFFSET_DELTA_POSITION = 23
+PARTITION_BYTES_MAX = 4 * 1024 * 1024
+RECENT_BATCH_BYTES_MAX = 32 * 1024
+RECENT_READ_MAX = 64
+"""A fetch of more batches than this bypasses the cache, because reading the log is then cheaper."""
+_OVERHEAD_BYTES = 350
+"""The memory that Python's objects add to each cached batch."""
+
+_BATCH_START = struct.Struct(">qi9xhi")  # base offset, length, attributes, last offset delta
 _LENGTH_OVERHEAD = 12
+_EXPIRED_MAX = 64
+_position_of = attrgetter("position")
+_next_offset_in = itemgetter(1)
+
+Batches: TypeAlias = tuple[list[Buffer], int]
+"""Whole batches, and the offset after them."""
+_Recent: TypeAlias = dict[int, tuple[int, bytes, int]]
+"""Maps a base offset to (offset after the batch, batch, expiry time)."""
+
+
+class TailBudget:
+    """A broker's memory limit for cached batches: a quarter for consumers, and the rest for
+    followers."""
+
+    __slots__ = ("free_bytes", "recent", "recent_free_bytes")
+
+    def __init__(self, bytes_max: int) -> None:
+        self.recent_free_bytes = bytes_max // 4
+        self.free_bytes = bytes_max - self.recent_free_bytes
+        self.recent: deque[tuple[int, int, _Recent, int]] = deque()
+        """(expiry time, bytes, cache, base offset) of all partitions, the oldest first."""
+
+    def evict(self, now_ms: int) -> None:
+        """Delete the oldest recent batches until the limit holds, and some expired ones."""
+        length_min = max(0, len(self.recent) - _EXPIRED_MAX)
+        recent = self.recent
+        while self.recent_free_bytes < 0 or (len(recent) > length_min and recent[0][0] < now_ms):
+            _, size, batches, base_offset = recent.popleft()
+            batches.pop(base_offset, None)
+            self.recent_free_bytes += size
+
+
+class RecentBatches:
+    """A replica's newest small batches, cached for all its consumers.
+
+    An abort marker clears the cache, so it never contains aborted records. It is also cleared on
+    truncation, compaction, a new log start offset and a new leader epoch.
+    """
+
+    __slots__ = ("_batches", "_budget")
+
+    def __init__(self, budget: TailBudget) -> None:
+        self._budget = budget
+        self._batches: _Recent = {}
+
+    def append(self, base_offset: int, next_offset: int, batch: Buffer, now_ms: int) -> None:
+        if len(batch) > RECENT_BATCH_BYTES_MAX:
+            return
+        budget = self._budget
+        size = len(batch) + _OVERHEAD_BYTES
+        self._batches[base_offset] = next_offset, bytes(batch), now_ms + FRESH_MS
+        budget.recent.append((now_ms + FRESH_MS, size, self._batches, base_offset))
+        budget.recent_free_bytes -= size
+        if budget.recent_free_bytes < 0 or budget.recent[0][0] < now_ms - FRESH_MS:
+            budget.evict(now_ms)
+
+    def append_replicated(self, batches: memoryview, now_ms: int) -> None:
+        """Cache the checked batches that a follower has appended. Any marker clears the cache."""
+        while batches:
+            base_offset, length, attributes, delta = _BATCH_START.unpack_from(batches)
+            size = length + _LENGTH_OVERHEAD
+            if attributes & CONTROL_BIT:
+                self.clear()
+            else:
+                self.append(base_offset, base_offset + delta + 1, batches[:size], now_ms)
+            batches = batches[size:]
+
+    def read(self, offset: int, end_offset: int, bytes_max: int, now_ms: int) -> bytes | None:
+        """Return the batches that cover exactly [offset, end_offset).
+
+        Return None if a batch is not cached or has expired, if their total size exceeds
+        `bytes_max`, or if there are more than RECENT_READ_MAX batches.
+        """
+        found: list[bytes] = []
+        while offset in self._batches and len(found) < RECENT_READ_MAX:
+            offset, batch, expires_ms = self._batches[offset]
+            found.append(batch)
+            if (bytes_max := bytes_max - len(batch)) < 0 or expires_ms < now_ms:
+                break
+            if offset == end_offset:
+                return b"".join(found)
+        return None
+
+    def clear(self) -> None:
+        self._batches.clear()
+
+
+class Tail:
+    """A contiguous run of a leader's newest batches, cached for its followers."""
+
+    __slots__ = ("_batches", "_budget", "_offsets", "_size")
+
+    def __init__(self, budget: TailBudget) -> None:
+        self._budget = budget
+        self._batches: list[Buffer] = []
+        self._offsets = [0]
+        """The base offset of each batch, and the offset after the last one."""
+        self._size = 0
+
+    def append(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
+        """Cache a batch, if memory allows.
+
+        The cache is cleared first if it is full, or if the batch does not follow its last batch.
+        """
+        bytes_max = min(PARTITION_BYTES_MAX - self._size, self._budget.free_bytes)
+        if len(batch) > bytes_max or base_offset != self._offsets[-1]:
+            self.clear()
+            if len(batch) > min(PARTITION_BYTES_MAX, self._budget.free_bytes):
+                return
+            self._offsets = [base_offset]
+        self._offsets.append(next_offset)
+        self._batches.append(batch)
+        self._size += len(batch)
+        self._budget.free_bytes -= len(batch)
+
+    def read(self, position: int, bytes_max: int) -> Batches | None:
+        """Return the batches from offset `position` on, or None on a cache miss.
+
+        The first batch is returned even if it exceeds `bytes_max`.
+        """
+        first = bisect_right(self._offsets, position) - 1
+        if first == len(self._batches) or self._offsets[first] != position:
+            return None
+        if self._size <= bytes_max:
+            return self._batches[first:], self._offsets[-1]
+        end, size = first + 1, len(self._batches[first])
+        while end < len(self._batches) and size + len(self._batches[end]) <= bytes_max:
+            size += len(self._batches[end])
+            end += 1
+        return self._batches[first:end], self._offsets[end]
+
+    def release(self, below: int) -> None:
+        """Evict the batches that end at or below an offset."""
+        if (count := bisect_right(self._offsets, below) - 1) > 0:
+            size = sum(map(len, self._batches[:count]))
+            del self._offsets[:count], self._batches[:count]
+            self._size -= size
+            self._budget.free_bytes += size
+
+    def clear(self) -> None:
+        self.release(self._offsets[-1])
+
+
+class Stream(Protocol):
+    """The part of LeaderSession that a partition uses. Each call names its subscription."""
+
+    @property
+    def catch_up(self) -> bool: ...
+    @property
+    def appended(self) -> Callable[[Any, int], None]:
+        """Called when the leader has written so many more bytes, which can now be sent."""
+        ...
+
+    def mark_state(self, subscription: Any) -> None: ...
+    def send_limits(self, subscription: Any, limits: Limits) -> None: ...
+    def cancel(self, subscription: Any, code: ErrorCode) -> None: ...
+    def drop(self, subscription: Any) -> None: ...
 
 
 class Subscriber(Protocol):
-    """A follower's subscription to one partition, as the leader's ReplicaFeed uses it."""
+    """A follower's subscription to one partition (leader/subscription.py)."""
 
-    @property
-    def follower_id(self) -> int: ...
-    @property
-    def position(self) -> int:
-        """The next offset to send to the follower."""
-        ...
-
-    @property
-    def in_flight_bytes(self) -> int:
-        """The bytes below `position` that the follower has not acknowledged yet."""
-        ...
-
-    @property
-    def catch_up(self) -> bool:
-        """Whether the follower uses the separate stream for replicas that lag far behind."""
-        ...
-
-    def appended(self, size: int) -> None:
-        """Called when the leader has written `size` more bytes, which can now be sent."""
-        ...
-
-    def flush(self) -> None:
-        """Send pending batches now, instead of at the end of this event loop turn."""
-        ...
-
-    def state_changed(self) -> None:
-        """Called when the leader's high watermark or log start offset has moved."""
-        ...
-
-    def send_limits(self, limits: Limits) -> None:
-        """Send the follower the limits on removing tombstones and markers, if they have changed."""
-        ...
-
-    def cancel(self, code: ErrorCode) -> None:
-        """End the subscription and send the error code to the follower."""
-        ...
-
-    def drop(self) -> None:
-        """End a subscription that was replaced, without notifying the follower."""
-        ...
+    session: Stream
+    follower_id: int
+    position: int
+    in_flight_bytes: int
+    catch_up: bool
 
 
 class ReplicaFeed:
     """A leader's subscribed followers for one partition, and its cache of the newest batches."""
 
-    __slots__ = ("_unwritten", "awaited_end_offset", "recent", "subscriptions", "tail")
+    __slots__ = ("_near", "_unwritten", "awaited_end_offset", "recent", "subscriptions", "tail")
 
     def __init__(self, budget: TailBudget) -> None:
         self.tail = Tail(budget)
         self.recent = RecentBatches(budget)
         self._unwritten: list[tuple[int, int, Buffer]] = []
         self.subscriptions: list[Subscriber] = []
+        self._near: list[Subscriber] = []
+        """Those for which the tail is kept. A follower that catches up would keep it too long."""
         self.awaited_end_offset = 0
         """The end offset of the newest acks=all batch. A producer waits for the records below it,
         so sending them to followers is urgent."""
@@ -87,17 +224,24 @@ class ReplicaFeed:
         for other in [*self.subscriptions]:
             if other.follower_id == subscription.follower_id:
                 self.subscriptions.remove(other)
-                other.drop()
+                other.session.drop(other)
         self.subscriptions.append(subscription)
+        self._subscriptions_changed()
 
     def remove(self, subscription: Subscriber) -> bool:
         """Remove a subscription and return whether it was present."""
         if subscription not in self.subscriptions:
             return False
         self.subscriptions.remove(subscription)
-        if not self.subscriptions:
-            self.tail.clear()
+        self._subscriptions_changed()
         return True
+
+    def _subscriptions_changed(self) -> None:
+        self._near = [one for one in self.subscriptions if not one.catch_up]
+        if self._near:
+            self.sent()
+        else:
+            self.tail.clear()
 
     def appended(self, base_offset: int, next_offset: int, batch: Buffer) -> None:
         """Hold a new batch back from the followers until the leader has written it to its log."""
@@ -106,42 +250,32 @@ class ReplicaFeed:
 
     def written(self, end_offset: int) -> None:
         """Cache the newly written batches below `end_offset`, and notify the subscriptions."""
-        if not self.subscriptions:
-            self._unwritten.clear()
-            return
-        unwritten, size = self._unwritten, 0
-        is_kept = self._first_position() is not None
-        count = 0
-        for base_offset, next_offset, batch in unwritten:
-            if next_offset > end_offset:
-                break
-            count += 1
+        count = bisect_right(self._unwritten, end_offset, key=_next_offset_in)
+        size = 0
+        for base_offset, next_offset, batch in self._unwritten[:count]:
             size += len(batch)
-            if is_kept:
+            if self._near:
                 self.tail.append(base_offset, next_offset, batch)
-        del unwritten[:count]
+        del self._unwritten[:count]
         for subscription in self.subscriptions:
-            subscription.appended(size)
+            subscription.session.appended(subscription, size)
 
     def flush(self) -> None:
-        for subscription in [*self.subscriptions]:  # sending can end a subscription
-            subscription.flush()
+        """Does nothing: the streams send at the end of the turn."""
 
     def state_changed(self) -> None:
         for subscription in self.subscriptions:
-            subscription.state_changed()
+            subscription.session.mark_state(subscription)
 
     def cancel_all(self, code: ErrorCode) -> None:
         for subscription in self.subscriptions:
-            subscription.cancel(code)
+            subscription.session.cancel(subscription, code)
         self.subscriptions.clear()
+        self._subscriptions_changed()
         self._unwritten.clear()
-        self.tail.clear()
         self.recent.clear()
 
-    def find(
-        self, log: Log, position: int, bytes_max: int
-    ) -> tuple[list[Buffer], int] | LogSlice | None:
+    def find(self, log: Log, position: int, bytes_max: int) -> Batches | LogSlice | None:
         """Find whole batches from offset `position` on. Return None if none is written yet.
 
         Batches in memory are returned with their end offset, others as a slice of the log. Raises
@@ -156,36 +290,15 @@ class ReplicaFeed:
         return log.read(position, bytes_max, end_offset=end_offset, at_least_one=True)
 
     def sent(self) -> None:
-        """Evict the cached batches that were sent to all followers. No batch is kept for a follower
-        that lags far behind (`catch_up`)."""
-        if (first := self._first_position()) is None:
-            self.tail.clear()
-        else:
-            self.tail.release(first)
-
-    def _first_position(self) -> int | None:
-        """The lowest offset that a follower still needs from the cache.
-
-        Followers that lag far behind (`catch_up`) are ignored, because they would keep batches
-        cached too long. Return None if there is no other follower.
-        """
-        first = None
-        for one in self.subscriptions:
-            if not one.catch_up and (first is None or one.position < first):
-                first = one.position
-        return first
+        """Evict the cached batches that were sent to all followers."""
+        self.tail.release(min(map(_position_of, self._near), default=0))
 
 
 def next_offset_of(batches: Buffer) -> int:
     """The offset after the last of one or more whole batches."""
     position = 0
-    size = len(batches)
     while True:
-        base_offset, length = _BATCH_START.unpack_from(batches, position)
-        following = position + length + _LENGTH_OVERHEAD
-        if following >= size:
-            (delta,) = _LAST_OFFSET_DELTA.unpack_from(
-                batches, position + _LAST_OFFSET_DELTA_POSITION
-            )
+        base_offset, length, _, delta = _BATCH_START.unpack_from(batches, position)
+        position += length + _LENGTH_OVERHEAD
+        if position >= len(batches):
             return int(base_offset + delta + 1)
-        position = following

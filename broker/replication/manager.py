@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 import random
 import ssl
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
@@ -16,10 +15,12 @@ from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import LogPosition, ReplicaState
 from broker.replication.assigned_partitions import AssignedPartitions
 from broker.replication.compaction import CompactionContext
+from broker.replication.feed import TailBudget
 from broker.replication.follower.follower_stream import FollowerStream, FollowerStreams
 from broker.replication.group_commit import GroupCommit, LogStartCommit
 from broker.replication.health.disk_watch import DiskWatch
 from broker.replication.health.peer_watch import PeerWatch
+from broker.replication.health.periodic_checks import PeriodicChecks
 from broker.replication.health.replica_health import ReplicaHealth, disk_problems
 from broker.replication.interfaces import (
     IsrController,
@@ -40,7 +41,6 @@ from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.isr import IsrChange
 from broker.replication.state.partition_machine import REFUSAL_PAUSE_MS
 from broker.replication.stream.transport import Dial, call_dial
-from broker.replication.tail import TailBudget
 from broker.replication.throttle import Throttle
 from broker.replication.traffic import TopicTraffic
 from broker.replication.without_archive import NoRemoteTier
@@ -52,7 +52,6 @@ from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.problems import Problem
-from ottla.core.slicing import for_each
 from storage.config import LogConfig
 from storage.damage.log_damage import Damage
 from storage.manifest.deletions import KEEP_ALL, Limits
@@ -69,13 +68,6 @@ PAUSE_MS_MAX = 1_000
 REFUSALS = frozenset({ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED})
 """Errors that prove that the controller left the ISR unchanged. After any other error the change
 stays pending, until a retry or newer metadata settles it."""
-TICK_MS_MAX = 1_000
-TICK_PARTITIONS_MIN = 500
-"""The periodic check for lagging followers and damaged logs splits the partitions into groups of at
-least this size, and checks one group per timer tick."""
-ROUND_MS_MAX = 10_000
-"""The longest time between two checks of a partition for lagging followers. If a third of
-replica.lag.time.max.ms is shorter, that is the limit."""
 REOPEN_MS = 5_000
 """How often to retry opening a log after disk space or file descriptors ran out."""
 
@@ -185,6 +177,11 @@ class ReplicaManager:
             is_opening=lambda: self._replica_logs.waiting,
         )
         self._disks = DiskWatch(log_manager.directories, metadata, self._partitions, self._streams)
+        self._checks = PeriodicChecks(
+            self._partitions.values(), self._on_tick, clock, settings.replica_lag_ms_max
+        )
+        self.due_checks = self._checks.changed
+        self._reopen_at_ms = 0
         self._group: asyncio.TaskGroup | None = None
         self._all_failed: asyncio.Future[None] | None = None
 
@@ -263,6 +260,7 @@ class ReplicaManager:
         if partition is None or partition.log is not log:
             return KEEP_ALL
         limits = partition.compaction.exchange(log)
+        self._checks.plan_exchange(partition)
         if key in self._logs.moving.copies:  # removing a tombstone would restart the move
             return limits._replace(agreed_offset=0, overdue_offset=0)
         return limits
@@ -372,7 +370,7 @@ class ReplicaManager:
                 group.create_task(self._replica_logs.run())
                 group.create_task(self._log_starts.run())
                 group.create_task(self.log_moves.run())
-                group.create_task(self._tick())
+                group.create_task(self._checks.run())
                 group.create_task(self._peers.run())
                 group.create_task(self._disks.run())
                 group.create_task(self._assigned.run())
@@ -444,16 +442,8 @@ class ReplicaManager:
         for listener in self._listeners:
             listener(change)
 
-    def high_watermark_moved(self, partition: Replica) -> None:
-        self._logs.note_high_watermark(
-            partition.topic_id, partition.index, partition.machine.high_watermark
-        )
-
     def request_flush(self, partition: Replica) -> None:
         self._group_commit.request(partition)
-
-    def follower_wrote(self, partition: Replica, has_dropped: bool) -> None:
-        self._streams.note_written(partition, has_dropped)
 
     def disk_delay(self, partition: Replica) -> DiskDelay:
         return self._disks.delay_of(partition)
@@ -503,25 +493,11 @@ class ReplicaManager:
         partition.log_start_saved(log_start)
         self._streams.note_log_start(partition)
 
-    async def _tick(self) -> None:
-        interval_ms = min(self._settings.replica_lag_ms_max / 2, TICK_MS_MAX)
-        round_ms = min(self._settings.replica_lag_ms_max / 3, ROUND_MS_MAX)
-        ticks_per_round = max(1, round_ms // interval_ms)
-        waiting: list[PartitionKey] = []
-        reopen_at_ms = 0
-        while True:
-            await asyncio.sleep(interval_ms / 1000)
-            if not waiting:
-                waiting = [*self._partitions]
-                share = max(TICK_PARTITIONS_MIN, math.ceil(len(waiting) / ticks_per_round))
-            due = [*filter(None, map(self._partitions.get, waiting[:share]))]
-            del waiting[:share]
-            self._health.look(due)
-            if self.clock.now_ms() >= reopen_at_ms:
-                reopen_at_ms = self.clock.now_ms() + REOPEN_MS
-                self._replica_logs.try_full_again()
-            await for_each((partition for partition in due if partition.is_leader), Partition.tick)
-            await for_each(due, lambda partition: partition.compaction.exchange(partition.log))
+    def _on_tick(self, due: list[Replica]) -> None:
+        self._health.look(due)
+        if self.clock.now_ms() >= self._reopen_at_ms:
+            self._reopen_at_ms = self.clock.now_ms() + REOPEN_MS
+            self._replica_logs.try_full_again()
 
     def _spawn(self, work: Coroutine[object, object, None]) -> None:
         start_in(self._group, work)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NoReturn
 
 from broker.replication.interfaces import Admission, Appended
-from broker.replication.replica import Replica
+from broker.replication.replica import ACKS_ALL, Replica
 from broker.replication.state.partition_machine import Role
+from ottla.core import checked
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import no_pauses
@@ -15,11 +16,9 @@ from storage.runtime.lookups import NotDownloaded
 
 if TYPE_CHECKING:
     from broker.replication.interfaces import Offsets, ReadableLog, TieredLog, TransactionMarker
-    from storage.log.log import LogSlice
+    from storage.log.log import Append, Log, LogSlice
     from storage.log.message_rules import Prepared
     from storage.segments.transaction_index import AbortedTransaction
-
-ACKS_ALL = -1
 
 
 class Partition(Replica):
@@ -106,15 +105,44 @@ class Partition(Replica):
         Raises NOT_LEADER_OR_FOLLOWER (also for a stale `expected_leader_epoch`),
         NOT_ENOUGH_REPLICAS for acks=all, or the errors of `Log.append_as_leader`.
         """
-        self._check_leads()
-        if self.missed_markers:
-            self.write_missed_markers()
-        machine = self.machine
-        leader_epoch = machine.leader_epoch
-        if expected_leader_epoch is not None and expected_leader_epoch != leader_epoch:
-            raise ProtocolError(
-                ErrorCode.NOT_LEADER_OR_FOLLOWER, f"the leader epoch is {leader_epoch} now"
+        log = self._appendable_log(acks, expected_leader_epoch)
+        try:
+            result = log.append_as_leader(
+                batch,
+                leader_epoch=self.machine.leader_epoch,
+                timestamp_ms=self.host.clock.timestamp_ms(),
+                internal=internal,
+                prepared=prepared,
             )
+        except ProtocolError as error:
+            self.note_failure(error)
+            self.check_refusal(error)
+            raise
+        if result.duplicate:
+            self.check_duplicate(batch, result.base_offset)
+        else:
+            self.traffic.bytes_in += len(batch)
+            self._publish(log, result, acks)
+        return Appended(
+            result.base_offset,
+            result.last_offset,
+            result.log_append_time_ms,
+            self.start_offset if log.config.is_tiered else log.log_start_offset,
+            self.machine.leader_epoch,
+            result.duplicate,
+        )
+
+    def _appendable_log(self, acks: int, expected_leader_epoch: int | None) -> Log:
+        machine = self.machine
+        if machine.role is not Role.LEADER or self.missed_markers:
+            self._check_leads()
+            self.write_missed_markers()
+        if expected_leader_epoch not in (None, machine.leader_epoch):
+            raise ProtocolError(
+                ErrorCode.NOT_LEADER_OR_FOLLOWER, f"the leader epoch is {machine.leader_epoch} now"
+            )
+        if checked.is_on:
+            machine.check_resolved()
         if acks == ACKS_ALL and not machine.enough_replicas:
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
@@ -124,46 +152,24 @@ class Partition(Replica):
         log = self.usable_log
         if log.config.is_mirrored:  # mirroring may have begun since the handler's own check
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{self.topic} is mirrored")
-        clock = self.host.clock
-        try:
-            result = log.append_as_leader(
-                batch,
-                leader_epoch=leader_epoch,
-                timestamp_ms=clock.timestamp_ms(),
-                internal=internal,
-                prepared=prepared,
-            )
-        except ProtocolError as error:
-            self.note_failure(error)
-            self.check_refusal(error)
-            raise
-        if not result.duplicate:
-            traffic, end_offset = self.traffic, result.last_offset + 1
-            traffic.bytes_in += len(batch)
-            traffic.records_in += end_offset - result.base_offset
-            self.feed.appended(result.base_offset, end_offset, result.batch)
-            if result.is_abort:
-                self.feed.recent.clear()
-            elif self.feed.recent.has_readers:
-                self.feed.recent.append(
-                    result.base_offset, end_offset, result.batch, clock.now_ms()
-                )
-            if acks == ACKS_ALL:
-                self.feed.awaited_end_offset = end_offset
-            if self.flush_due:
-                self.request_flush()
-            if not log.directory.writer.is_running:
-                self.written()
-        else:
-            self.check_duplicate(batch, result.base_offset)
-        return Appended(
-            result.base_offset,
-            result.last_offset,
-            result.log_append_time_ms,
-            self.start_offset if log.config.is_tiered else log.log_start_offset,
-            leader_epoch,
-            result.duplicate,
-        )
+        return log
+
+    def _publish(self, log: Log, result: Append, acks: int) -> None:
+        """Prepare a new batch for the followers and the consumers."""
+        end_offset = result.last_offset + 1
+        self.traffic.records_in += end_offset - result.base_offset
+        self.feed.appended(result.base_offset, end_offset, result.batch)
+        if result.is_abort:
+            self.feed.recent.clear()
+        elif self.has_readers:
+            now_ms = self.host.clock.now_ms()
+            self.feed.recent.append(result.base_offset, end_offset, result.batch, now_ms)
+        if acks == ACKS_ALL:
+            self.feed.awaited_end_offset = end_offset
+        if self.flush_due:
+            self.request_flush()
+        if not log.directory.writer.is_running:
+            self.written()
 
     @no_pauses
     def append_marker(self, marker: TransactionMarker) -> Appended:
@@ -295,30 +301,40 @@ class Partition(Replica):
             raise
 
     def read_recent(
-        self, offset: int, max_bytes: int, current_leader_epoch: int, committed_only: bool
+        self,
+        offset: int,
+        max_bytes: int,
+        current_leader_epoch: int,
+        committed_only: bool,
+        may_follow: bool = False,
     ) -> tuple[Offsets, bytes] | None:
         """Serve a fetch from the cache of recent batches, which never contains aborted records.
 
         Return ((high watermark, last stable offset, log start offset), batches). Return None if the
         cache cannot serve this fetch. The caller must then use `check_leader` and `read`.
         """
-        log, machine = self.log, self.machine
-        if (
-            log is None
-            or machine.role is not Role.LEADER
-            or current_leader_epoch not in (machine.leader_epoch, -1)
-            or self.probation is not None
-            or log.damage.uncertain_offset is not None
-            or not log.usable
-        ):
+        if self.log is None or not self.log.usable or self.log.damage.uncertain_offset is not None:
             return None
-        offsets = machine.high_watermark, self.last_stable_offset, self.start_offset
-        if offset < offsets[2]:
+        if self._readable is None or checked.is_on:
+            self._resolve_readable()
+        offsets = self._readable
+        if offsets is None or current_leader_epoch not in (self.machine.leader_epoch, -1):
+            return None
+        if offset < offsets[2] or not (may_follow or self.machine.role is Role.LEADER):
             return None
         if offset == (end_offset := offsets[committed_only]):
             return offsets, b""
         batches = self.feed.recent.read(offset, end_offset, max_bytes, self.host.clock.now_ms())
         return None if batches is None else (offsets, batches)
+
+    def _resolve_readable(self) -> None:
+        """Compute the offsets once for all consumers. None: the replica may have to refuse them."""
+        offsets = None
+        if (self.machine.role is Role.LEADER or self._serves_as_follower) and not self.probation:
+            offsets = self.machine.high_watermark, self.last_stable_offset, self.start_offset
+        if self._readable is not None:
+            checked.compare(self, self._readable, offsets)
+        self._readable = offsets
 
     def fail_reading(self, found: LogSlice, error: OSError) -> NoReturn:
         """Handle a failure to load the batches `found`, and raise one of the errors of `read`.

@@ -4,12 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
-from broker.replication.commit_futures import CommitFutures, Waiter
+from broker.replication.commit_futures import CommitFuture, Waiter
 from broker.replication.compaction import CompactionContext, ReplicaCompaction
-from broker.replication.feed import ReplicaFeed
-from broker.replication.interfaces import Admission, FetchWaiter, LeadershipChange, RemoteTier
+from broker.replication.feed import ReplicaFeed, TailBudget
+from broker.replication.interfaces import (
+    Admission,
+    FetchWaiter,
+    LeadershipChange,
+    Offsets,
+    RemoteTier,
+)
 from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.isr import (
     BecameFollower,
@@ -24,7 +31,6 @@ from broker.replication.state.isr import (
 from broker.replication.state.partition_machine import PartitionMachine, Role
 from broker.replication.state.probation import Probation
 from broker.replication.state.progress import BrokerView, PartitionView
-from broker.replication.tail import TailBudget
 from broker.replication.throttle import NOT_THROTTLED
 from broker.replication.traffic import TopicTraffic
 from ottla.core.clock import Clock
@@ -36,11 +42,15 @@ from storage.directories.directory import StopState
 from storage.manifest.standing import Standing
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from controller.state import MissedMarker, PartitionMetadata
     from storage.damage.log_damage import Damage
     from storage.log.log import Log
+
+ACKS_ALL = -1
+UNREAD_APPENDS_MAX = 100
+"""A follower assumes that its consumers have left after so many appends for which none waited."""
 
 
 class PartitionHost(Protocol):
@@ -55,22 +65,18 @@ class PartitionHost(Protocol):
     @property
     def compaction(self) -> CompactionContext: ...
     @property
+    def due_checks(self) -> dict[Replica, None]:
+        """The replicas that the next periodic check examines (health/periodic_checks.py)."""
+        ...
+
+    @property
     def level(self) -> int:
         """The cluster's metadata.version."""
         ...
 
     def propose(self, partition: Replica, change: IsrChange) -> None: ...
     def leadership_changed(self, change: LeadershipChange) -> None: ...
-    def high_watermark_moved(self, partition: Replica) -> None: ...
     def request_flush(self, partition: Replica) -> None: ...
-    def follower_wrote(self, partition: Replica, has_dropped: bool) -> None:
-        """Acknowledge to the leader what this follower has just written or synced.
-
-        `has_dropped` means that a full disk refused batches. The follower then stops replicating
-        the partition instead, and tries again later.
-        """
-        ...
-
     def disk_delay(self, partition: Replica) -> DiskDelay: ...
     def watch_disks(self, partition: Replica) -> None:
         """Check the partition's ISR within half a second, because a replica has a slow disk."""
@@ -126,8 +132,12 @@ class Replica:
         "_dropped_in_epoch",
         "_ended_by",
         "_fetch_waiters",
+        "_readable",
+        "_unread_appends",
+        "acknowledge",
         "compaction",
         "feed",
+        "has_readers",
         "has_unchecked_tail",
         "host",
         "index",
@@ -194,7 +204,15 @@ class Replica:
         self.feed = ReplicaFeed(host.tail_budget)
         self.compaction = ReplicaCompaction(machine, self.feed, host.compaction)
         self.host = host
-        self._commits = CommitFutures(machine)
+        self.acknowledge: Callable[[Replica, bool], None] | None = None
+        """`FollowerSession.note_written` of the session that replicates this partition."""
+        self.has_readers = False
+        """Whether consumers wait for new records here. Only then are batches cached for them."""
+        self._unread_appends = 0
+        self._readable: Offsets | None = None
+        """What `Partition.read_recent` has resolved. `wake_fetchers` invalidates it."""
+        self._commits: dict[int, Waiter] = {}
+        """The waiting requests, by the ids that the state machine has given them."""
         self._fetch_waiters: dict[FetchWaiter, None] = {}
         self._admissions: set[Admission] = set()
         self._dropped_in_epoch: int | None = None
@@ -207,6 +225,9 @@ class Replica:
             self.use_log(log)
 
     def use_log(self, log: Log) -> None:
+        if self.log is not log:
+            self.host.watch_disks(self)  # it has moved to another disk
+            log.note_high_watermark(self.high_watermark)
         self.log = log
         log.on_written = self.written
         log.on_rewritten = self._rewritten
@@ -217,6 +238,7 @@ class Replica:
 
     def _rewritten(self) -> None:
         self.feed.recent.clear()
+        self.check_soon()
         self.wake_fetchers()
 
     def __repr__(self) -> str:
@@ -271,10 +293,9 @@ class Replica:
     @property
     def usable_log(self) -> Log:
         """The log. Raises KAFKA_STORAGE_ERROR if the replica is offline."""
-        log = self.log
-        if log is None or self.machine.role is Role.OFFLINE:
+        if self.log is None or self.machine.role is Role.OFFLINE:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the log directory is offline")
-        return log
+        return self.log
 
     @property
     def full(self) -> bool:
@@ -289,11 +310,9 @@ class Replica:
     @property
     def flush_due(self) -> bool:
         """Whether at least `flush.messages` records are not synced."""
-        log = self.log
-        return log is not None and (
-            log.log_end_offset >= log.config.flush_messages  # a shortcut: false by default
-            and log.log_end_offset - log.recovery_point >= log.config.flush_messages
-        )
+        if (log := self.log) is None:
+            return False
+        return log.log_end_offset - log.recovery_point >= log.config.flush_messages
 
     @property
     def counted_end(self) -> int:
@@ -302,8 +321,9 @@ class Replica:
         Batches that are still queued for writing do not count. With `flush.messages=1`, only synced
         batches count.
         """
-        log = self.usable_log
-        return log.recovery_point if self.durable else log.written_end_offset
+        if (log := self.log) is None:
+            return 0
+        return log.recovery_point if log.config.flush_messages == 1 else log.written_end_offset
 
     # ---- leadership
 
@@ -334,13 +354,14 @@ class Replica:
         log = self.log
         return self.has_unchecked_tail or (log is not None and log.standing is not Standing.SOUND)
 
+    @property
+    def _serves_as_follower(self) -> bool:
+        is_ready = not (self.machine.is_suspended or self._awaits_comparison)
+        return self.machine.role is Role.FOLLOWER and is_ready
+
     def _check_leads(self, may_follow: bool = False) -> None:
         role = self.machine.role
-        if role is not Role.LEADER and not (
-            may_follow
-            and role is Role.FOLLOWER
-            and not (self.machine.is_suspended or self._awaits_comparison)
-        ):
+        if role is not Role.LEADER and not (may_follow and self._serves_as_follower):
             if role is Role.OFFLINE and self._ended_by is ErrorCode.KAFKA_STORAGE_ERROR:
                 raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the log directory is offline")
             raise ProtocolError(
@@ -356,9 +377,10 @@ class Replica:
         NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR becomes too small, or KAFKA_STORAGE_ERROR.
         Cancel it to stop waiting.
         """
-        if self._is_dropped(next_offset, leader_epoch):
-            return self._commits.dropped()
-        return self._commits.wait(next_offset, leader_epoch)
+        future = CommitFuture()
+        if (number := self.notify(future, ACKS_ALL, next_offset, leader_epoch)) is not None:
+            future.on_cancel(partial(self.forget, number))
+        return future
 
     def notify(self, waiter: Waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
         """Like `wait_committed`, but call `waiter.finish` or `waiter.fail` with the outcome.
@@ -369,11 +391,27 @@ class Replica:
         if self._dropped_in_epoch is not None and self._is_dropped(next_offset, leader_epoch):
             waiter.fail(ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk is full"))
             return None
-        return self._commits.notify(waiter, acks, next_offset, leader_epoch)
+        wait = self.machine.wait_written if acks == 1 else self.machine.wait
+        return self._register(waiter, wait, next_offset, leader_epoch)
+
+    def _register(
+        self, waiter: Waiter, wait: Callable[[int, int], int | None], offset: int, leader_epoch: int
+    ) -> int | None:
+        try:
+            number = wait(offset, leader_epoch)
+        except ProtocolError as error:
+            waiter.fail(error)
+            return None
+        if number is None:
+            waiter.finish(None)
+        else:
+            self._commits[number] = waiter
+        return number
 
     def forget(self, number: int) -> None:
         """Cancel a pending `notify`. `number` is the id that `notify` returned."""
-        self._commits.forget(number)
+        del self._commits[number]
+        self.machine.forget(number)
 
     def _is_dropped(self, next_offset: int, leader_epoch: int) -> bool:
         """Whether the batch that ends at `next_offset` was discarded because the disk was full.
@@ -390,18 +428,33 @@ class Replica:
         The low watermark is the lowest log start offset among the live replicas. The future fails
         if the leader epoch changes.
         """
-        return self._commits.wait_deleted(before_offset, self.leader_epoch)
+        future, wait = CommitFuture(), self.machine.wait_deleted
+        if (number := self._register(future, wait, before_offset, self.leader_epoch)) is not None:
+            future.on_cancel(partial(self.forget, number))
+        return future
 
     def add_waiter(self, waiter: FetchWaiter) -> None:
         """Register a reader that waits for new data. Until `remove_waiter` is called, the reader is
         woken whenever a fetch might return a different result."""
         self._fetch_waiters[waiter] = None
-        self.feed.recent.has_readers = True
+        self.has_readers = True
 
     def remove_waiter(self, waiter: FetchWaiter) -> None:
         self._fetch_waiters.pop(waiter, None)
 
+    def cache_for_readers(self, batches: memoryview) -> None:
+        """Keep what a follower with `has_readers` has appended, unless the readers have left."""
+        self._unread_appends = 0 if self._fetch_waiters else self._unread_appends + 1
+        if self._unread_appends < UNREAD_APPENDS_MAX:
+            self.feed.recent.append_replicated(batches, self.host.clock.now_ms())
+        else:
+            self.has_readers, self._unread_appends = False, 0
+            self.feed.recent.clear()  # it would miss the next abort marker
+
     # ---- metadata and time
+
+    def check_soon(self) -> None:
+        self.host.due_checks[self] = None
 
     @no_pauses
     def apply(self, view: PartitionView) -> None:
@@ -480,24 +533,31 @@ class Replica:
 
         `has_dropped` means that the disk is full and the log has discarded its unwritten batches.
         """
-        log, machine = self.log, self.machine
-        if log is None or machine.role is Role.OFFLINE:
+        if self.log is None or has_dropped or not self.log.usable:
+            self._write_failed(has_dropped)
+        elif self.machine.role is Role.LEADER:
+            self.run(self._written_as_leader(self.log.written_end_offset))
+        elif self.acknowledge is not None and self.machine.role is Role.FOLLOWER:
+            self.acknowledge(self, False)
+
+    def _written_as_leader(self, end_offset: int) -> Sequence[Effect]:
+        if end_offset > self.machine.log_end_offset:
+            self.feed.written(end_offset)
+        return self.machine.on_local_end(end_offset, self.counted_end, self.host.clock.now_ms())
+
+    def _write_failed(self, has_dropped: bool) -> None:
+        log = self.log
+        if log is None or self.machine.role is Role.OFFLINE:
             return
         if not log.usable:
             self.note_failure(ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR))
-        elif machine.role is Role.FOLLOWER:
-            if has_dropped:
-                self.truncated()
-            self.host.follower_wrote(self, has_dropped)
+        elif self.is_leader:
+            effects = self._written_as_leader(log.written_end_offset)
+            self.run([*effects, *self._dropped_as_leader(log)])
         else:
-            end = log.written_end_offset
-            if end > machine.log_end_offset:
-                self.feed.written(end)
-            effects = machine.on_local_end(end, self.counted_end, self.host.clock.now_ms())
-            if has_dropped:
-                effects = [*effects, *self._dropped_as_leader(log)]
-            if effects:
-                self.run(effects)
+            self.truncated()
+            if self.acknowledge is not None:
+                self.acknowledge(self, True)
         if has_dropped:
             self.host.log_failed(self)
 
@@ -522,13 +582,15 @@ class Replica:
         """Update the state machine after a follower's log was truncated."""
         before, log = self.high_watermark, self.usable_log
         self.machine.on_truncated(log.log_end_offset, log.log_start_offset)
+        self._rewritten()
         if self.high_watermark < before:
             # Save the lower value, or the old checkpoint would cover new, uncommitted records.
-            self.host.high_watermark_moved(self)
+            log.note_high_watermark(self.high_watermark)
 
     # ---- damage
 
     def _damage_changed(self) -> None:
+        self.check_soon()
         self.host.damage_changed(self)
 
     def check_duplicate(self, batch: memoryview, base_offset: int) -> None:
@@ -594,14 +656,17 @@ class Replica:
 
     @no_pauses
     def run(self, effects: Iterable[Effect]) -> None:
+        """Perform the result of an input to the state machine."""
+        self.host.due_checks[self] = None
         for effect in effects:
             match effect:
                 case HighWatermarkMoved():
+                    self.feed.state_changed()
                     self.moved()
                 case WaitersReleased():
-                    self._commits.release(effect.waiters)
+                    self._release(effect.waiters)
                 case WaitersFailed():
-                    self._commits.fail(effect.waiters, effect.code)
+                    self._fail(effect.waiters, effect.code)
                 case ProposeIsr():
                     self.host.propose(self, effect.change)
                 case BecameLeader():
@@ -609,10 +674,21 @@ class Replica:
                 case BecameFollower():
                     self._become_follower()
 
+    def _release(self, numbers: tuple[int, ...]) -> None:
+        for number in numbers:
+            if (waiter := self._commits.pop(number, None)) is not None:
+                waiter.finish(None)
+
+    def _fail(self, numbers: tuple[int, ...], code: ErrorCode) -> None:
+        self._readable = None  # a connection may continue with a fetch, before `wake_fetchers`
+        for number in numbers:
+            if (waiter := self._commits.pop(number, None)) is not None:
+                waiter.fail(ProtocolError(code))
+
     def moved(self) -> None:
-        """The high watermark moved: save it, and notify followers and readers."""
-        self.host.high_watermark_moved(self)
-        self.feed.state_changed()
+        """The high watermark moved: save it, and notify the readers."""
+        if self.log is not None:
+            self.log.note_high_watermark(self.machine.high_watermark)
         self.wake_fetchers()
 
     def _become_leader(self, effect: BecameLeader) -> None:
@@ -648,9 +724,10 @@ class Replica:
         return LeadershipChange(self.topic, self.topic_id, self.index, self.leader_epoch, is_leader)
 
     def wake_fetchers(self) -> None:
-        if self._fetch_waiters:
-            for waiter in [*self._fetch_waiters]:
-                waiter.wake()
+        """Call this whenever a fetch might return a different result."""
+        self._readable = None
+        for waiter in [*self._fetch_waiters]:
+            waiter.wake()
 
 
 def _has_unlisted_tail(log: Log) -> bool:

@@ -13,7 +13,7 @@ from broker.api.security.access import Operation, ResourceType
 from broker.replication.feed import next_offset_of
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.replica import Replica
-from broker.replication.tail import RecentBatches
+from broker.replication.feed import RecentBatches
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition
 from ottla.record.batch import iter_headers

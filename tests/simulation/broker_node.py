@@ -41,6 +41,7 @@ from broker.replication.leader.service import Refused
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
+from broker.replication.replica import Replica
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.isr import IsrChange
 from controller.callers import PlaintextCaller
@@ -117,10 +118,12 @@ class WatchedReplicas(ReplicaManager):
             partition.log.ledger.slow_replicas += 1
         super().propose(partition, change)
 
-    def high_watermark_moved(self, partition: Partition) -> None:
-        super().high_watermark_moved(partition)
-        if self.on_move is not None:
-            self.on_move(partition)
+
+def watched_move(partition: Partition) -> None:
+    """Replaces `Partition.moved`."""
+    if (on_move := getattr(partition.host, "on_move", None)) is not None:
+        on_move(partition)
+    Replica.moved(partition)
 
 
 async def run_on(

@@ -113,10 +113,12 @@ def high_watermark_below_min_isr() -> list[Patch]:
 
     def maybe_advance(self: PartitionMachine, effects: list[Any], now_ms: int) -> None:
         kept, self.min_insync_replicas = self.min_insync_replicas, 1
+        self._resolve()
         try:
             real(self, effects, now_ms)
         finally:
             self.min_insync_replicas = kept
+            self._resolve()
 
     return [(PartitionMachine, "_maybe_advance", maybe_advance)]
 
@@ -157,6 +159,7 @@ def late_acknowledgement_counts() -> list[Patch]:
             s for s in self.subscriptions if s.follower_id != subscriber.follower_id
         ]
         self.subscriptions.append(subscriber)
+        self._subscriptions_changed()
 
     return [(ReplicaFeed, "add", add), (LeaderSession, "close", lambda self: None)]
 

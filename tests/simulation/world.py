@@ -17,12 +17,14 @@ import storage.directories.writer
 import storage.manager.manager
 import storage.segments.write_queue
 from broker.control.requests import NewTopic
+from broker.replication.partition import Partition
 from broker.replication.state import disk_delay, partition_machine
 from controller.settings import ControllerSettings
 from controller.upgrades import FIRST_RELEASE, THIS_RELEASE
+from ottla.core import checked
 from ottla.core.errors import ErrorCode
 from ottla.core.slicing import guard
-from tests.simulation.broker_node import CLUSTER_ID, BrokerNode
+from tests.simulation.broker_node import CLUSTER_ID, BrokerNode, watched_move
 from tests.simulation.clients import RECORDS_MS, Client, Consumer, Producer
 from tests.simulation.controller_node import ControllerNode
 from tests.simulation.deleter import Deleter
@@ -471,6 +473,8 @@ def observed(world: World) -> Iterator[None]:
     try:
         with (
             pausing_everywhere(pause),
+            mock.patch.object(checked, "is_on", True),
+            mock.patch.object(Partition, "moved", watched_move),
             mock.patch.object(guard, "report", world._fail),
             mock.patch.object(storage.manager.manager, "Log", log),
             # Rounds end in the middle of a queue, and a slow disk has consequences in seconds.

@@ -31,7 +31,7 @@ import h2.events
 import h2.exceptions
 import h2.settings
 
-from broker.common.internal.messages import FlowControlError, MessageError
+from broker.common.internal.messages import PREFIX, FlowControlError, MessageError
 from broker.common.internal.proof import PeerCertificate
 from broker.common.internal.silence import SilenceWatch, set_socket_options
 from broker.common.internal.status import Headers, problem_of
@@ -42,6 +42,8 @@ from storage.vfs import Buffer
 logger = logging.getLogger(__name__)
 
 _FRAME: Final = Struct(">HBBBI")
+_MESSAGE_FRAME: Final = Struct(">IBIBI")
+"""The length with the type in its last byte, the flags, the stream, and a message's prefix."""
 _WINDOW_UPDATE_FRAME: Final = Struct(">HBBBII")
 _DATA, _WINDOW_UPDATE = 0x0, 0x8
 _END_STREAM, _PADDED = 0x1, 0x8
@@ -80,6 +82,7 @@ class Http2Connection(asyncio.BufferedProtocol):
     ) -> None:
         self.send_window = _INITIAL_WINDOW_BYTES
         self.frame_bytes_max = 16_384
+        self.takes_more = True
         self._window_bytes = window_bytes
         self._message_bytes_max = message_bytes_max
         self._on_call = on_call
@@ -107,6 +110,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._data_left = 0
         self._data_ends: int | None = None
         self._reads_into_body = False
+        self._is_between_frames = self._is_client
 
     # ---- calls
 
@@ -175,24 +179,20 @@ class Http2Connection(asyncio.BufferedProtocol):
 
     # ---- Carrier
 
-    @property
-    def takes_more(self) -> bool:
-        return self._drained is None
-
     def write_data(self, stream_id: int, size: int, head: bytes, *rest: Buffer) -> None:
         self.send_window -= size
-        transport = self._transport
-        if transport is None or transport.is_closing():
+        if self._transport is None or self._transport.is_closing():
             return
         head = _FRAME.pack(size >> 8, size & 0xFF, _DATA, 0, stream_id) + head
         if rest:
-            transport.writelines((head, *rest))
+            self._transport.writelines((head, *rest))
         else:
-            transport.write(head)
+            self._transport.write(head)
 
     def grant(self, stream_id: int, count: int) -> None:
         if stream_id == 0 or stream_id in self._streams:
             self._write(_WINDOW_UPDATE_FRAME.pack(0, 4, _WINDOW_UPDATE, 0, stream_id, count))
+        self._maybe_grant()
 
     def reset(self, stream_id: int, code: int = h2.errors.ErrorCodes.CANCEL) -> None:
         with contextlib.suppress(h2.exceptions.H2Error):
@@ -249,12 +249,42 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._on_lost(self)
 
     def pause_writing(self) -> None:
+        self.takes_more = False
         self._drained = asyncio.get_running_loop().create_future()
 
     def resume_writing(self) -> None:
         self._resume()
 
     def get_buffer(self, _hint: int) -> memoryview:
+        return self._view if self._is_between_frames else self._buffer_within_frame()
+
+    def buffer_updated(self, count: int) -> None:
+        self._silence.heard = True
+        position = self._receive_messages(count) if self._is_between_frames else 0
+        if position < count:
+            self._receive_rest(position, count)
+
+    # ---- receiving
+
+    def _receive_messages(self, end: int) -> int:
+        """Process frames while each is exactly one message. Return where the others begin."""
+        position = 0
+        while (start := position + _MESSAGE_FRAME.size) <= end:
+            head, flags, stream_id, packed, size = _MESSAGE_FRAME.unpack_from(self._view, position)
+            if head != (PREFIX.size + size) << 8 | _DATA or flags or packed or start + size > end:
+                break
+            stream = self._streams.get(stream_id)
+            if stream is None or not stream.is_between_messages or size > self._message_bytes_max:
+                break
+            position = start + size
+            self._not_granted += PREFIX.size + size
+            try:
+                stream.received_message(self._view[start:position].tobytes())
+            except MessageError as error:
+                self._refuse_stream(stream, error)
+        return position
+
+    def _buffer_within_frame(self) -> memoryview:
         stream = self._data_stream
         self._reads_into_body = False  # the last buffer may not have been used
         if stream is not None and self._filled == 0:
@@ -264,25 +294,23 @@ class Http2Connection(asyncio.BufferedProtocol):
                 return body_buffer[: self._data_left]
         return self._view[self._filled :]
 
-    def buffer_updated(self, count: int) -> None:
-        self._silence.heard = True
+    def _receive_rest(self, position: int, count: int) -> None:
+        """Process a read of `count` bytes, except for the first `position` bytes of the buffer."""
         try:
             if self._reads_into_body:
+                self._reads_into_body = False
                 self._received_into_body(count)
             else:
                 self._filled += count
-                taken = self._receive(self._view[: self._filled])
-                if taken:
-                    rest = self._filled - taken
-                    if rest:
-                        self._buffer[:rest] = self._buffer[taken : self._filled]
-                    self._filled = rest
+                position += self._receive(self._view[position : self._filled])
+                incomplete = self._buffer[position : self._filled]
+                self._filled = len(incomplete)
+                self._buffer[: self._filled] = incomplete
         except h2.exceptions.H2Error as error:
             self._fail(f"the peer does not speak HTTP/2: {error}")
         except _Broken as error:
             self._fail(str(error))
-
-    # ---- receiving
+        self._is_between_frames = not (self._filled or self._data_left or self._preface_left)
 
     def _receive(self, view: memoryview) -> int:
         """Process complete frames and parts of DATA frames; return how many bytes they had."""
@@ -305,16 +333,8 @@ class Http2Connection(asyncio.BufferedProtocol):
             length = high << 8 | low
             if kind == _DATA:
                 position += _FRAME.size
-                self._count_received(length)
-                stream = self._streams.get(stream_id)
-                if flags or stream is None or position + length > end:
-                    self._begin_data(stream, stream_id, length, flags)
-                    continue
-                try:  # the usual case: a small frame that has arrived whole
-                    stream.received(view[position : position + length])
-                except MessageError as error:
-                    self._refuse_stream(stream, error)
-                position += length
+                self._not_granted += length
+                self._begin_data(stream_id, length, flags)
                 continue
             if length > _CONTROL_FRAME_BYTES_MAX:
                 raise _Broken(
@@ -329,14 +349,13 @@ class Http2Connection(asyncio.BufferedProtocol):
             else:
                 self._handle(self._h2.receive_data(bytes(view[position:past])))
             position = past
+        self._maybe_grant()
         return position
 
-    def _begin_data(
-        self, stream: Http2Stream | None, stream_id: int, length: int, flags: int
-    ) -> None:
+    def _begin_data(self, stream_id: int, length: int, flags: int) -> None:
         if flags & _PADDED:
             raise _Broken("padded data is not supported")  # no gRPC library sends it
-        self._data_stream = stream
+        self._data_stream = self._streams.get(stream_id)
         self._data_left = length
         self._data_ends = stream_id if flags & _END_STREAM else None
         if not length:
@@ -372,11 +391,12 @@ class Http2Connection(asyncio.BufferedProtocol):
             frame = _FRAME.pack(0, 0, _DATA, _END_STREAM, ends)
             self._handle(self._h2.receive_data(frame))
 
-    def _count_received(self, count: int) -> None:
-        self._not_granted += count
+    def _maybe_grant(self) -> None:
+        """Extend the connection's window. Those of the streams are far smaller, so it is enough to
+        check this when one of them is extended, and when a call begins."""
         if self._not_granted > _WINDOW_BYTES_MAX // 4:
-            self.grant(0, self._not_granted)
-            self._not_granted = 0
+            count, self._not_granted = self._not_granted, 0
+            self.grant(0, count)
 
     def _window_update(self, stream_id: int, payload: memoryview) -> None:
         if len(payload) != 4:
@@ -527,6 +547,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._transport.abort()
 
     def _resume(self) -> None:
+        self.takes_more = True
         drained, self._drained = self._drained, None
         if drained is not None and not drained.done():
             drained.set_result(None)

@@ -24,9 +24,8 @@ class Carrier(Protocol):
     send_window: int
     """Bytes that all streams together may send."""
     frame_bytes_max: int
+    takes_more: bool
 
-    @property
-    def takes_more(self) -> bool: ...
     def write_data(self, stream_id: int, size: int, head: bytes, *rest: Buffer) -> None:
         """Send a DATA frame of `size` bytes. `head` is copied, and `rest` is not."""
         ...
@@ -48,16 +47,17 @@ class Http2Stream:
     __slots__ = (
         "_carrier",
         "_end",
+        "_grant_bytes_min",
         "_incoming",
         "_incoming_end",
         "_not_granted",
         "_reader",
         "_receive",
-        "_receive_window",
         "_unread_bytes",
         "_waiting_reader",
         "_waiting_writer",
         "_window_bytes",
+        "is_between_messages",
         "on_end",
         "send_window",
         "stream_id",
@@ -77,9 +77,10 @@ class Http2Stream:
         """Bytes that this stream may send. Below zero if the peer has reduced its window."""
         self.on_end: Callable[[], object] | None = None
         """Called once when the call is over, but not when only the peer stops sending."""
+        self.is_between_messages = True
         self._carrier = carrier
         self._window_bytes = window_bytes
-        self._receive_window = window_bytes
+        self._grant_bytes_min = window_bytes // 2
         self._not_granted = 0
         self._unread_bytes = 0
         self._reader = MessageReader(message_bytes_max)
@@ -184,14 +185,27 @@ class Http2Stream:
         self._count(count)
         message = self._reader.advance(count)
         if message is not None:
-            self._deliver([message])
+            self.is_between_messages = True
+            self._deliver(message)
         self._maybe_grant()
 
     def received(self, data: memoryview) -> None:
         """Process `data`. MessageError if it is no message, or if the peer exceeds its window."""
         self._count(len(data))
-        self._deliver(self._reader.feed(data))
+        for message in self._reader.feed(data):
+            self._deliver(message)
+        self.is_between_messages = self._reader.is_between_messages
         self._maybe_grant()
+
+    def received_message(self, message: bytes) -> None:
+        """Process a whole message without its prefix. The stream must be between messages.
+
+        FlowControlError if the peer exceeds its window.
+        """
+        self._count(PREFIX.size + len(message))
+        self._deliver(message)
+        if self._not_granted >= self._grant_bytes_min:
+            self._maybe_grant()
 
     def window_opened(self) -> None:
         """Resume writing, because the peer accepts more on this stream or on the connection."""
@@ -214,23 +228,21 @@ class Http2Stream:
                 self.on_end()
 
     def _count(self, count: int) -> None:
-        self._receive_window -= count
         self._not_granted += count
-        if self._receive_window < 0:
+        if self._not_granted > self._window_bytes:
             raise FlowControlError("the peer sent more bytes than its window allows")
 
-    def _deliver(self, messages: list[Message]) -> None:
-        receive, reader = self._receive, self._waiting_reader
-        for message in messages:
-            if receive is None or reader is None or reader.done():
-                self._unread_bytes += len(message)
-                self._incoming.append(message)
-                self._wake_reader()
-                continue
-            try:
-                receive(message)
-            except Exception as error:
-                reader.set_exception(error)
+    def _deliver(self, message: Message) -> None:
+        reader = self._waiting_reader
+        if self._receive is None or reader is None or reader.done():
+            self._unread_bytes += len(message)
+            self._incoming.append(message)
+            self._wake_reader()
+            return
+        try:
+            self._receive(message)
+        except Exception as error:
+            reader.set_exception(error)
 
     def _wake_reader(self) -> None:
         if self._waiting_reader is not None and not self._waiting_reader.done():
@@ -238,8 +250,6 @@ class Http2Stream:
 
     def _maybe_grant(self) -> None:
         """Extend the peer's window, unless too many of its messages are unread."""
-        half = self._window_bytes // 2
-        if self._not_granted >= half and self._unread_bytes < half:
+        if self._not_granted >= self._grant_bytes_min > self._unread_bytes:
             self._carrier.grant(self.stream_id, self._not_granted)
-            self._receive_window += self._not_granted
             self._not_granted = 0

@@ -65,11 +65,11 @@ class FollowedPartition:
         "loads",
         "partition",
         "reported_disk",
+        "reported_readers",
         "request",
         "retry_at_ms",
         "rounds",
         "subscription",
-        "unacknowledged",
     )
 
     def __init__(self, partition: Replica, backoff: Backoff) -> None:
@@ -83,7 +83,7 @@ class FollowedPartition:
         """The number of truncations since the leader last accepted a subscription."""
         self.loads = 0
         """The attempts that the look-up of the last batch has needed so far."""
-        self.unacknowledged = False
+        self.reported_readers = False
         self.acknowledged: int | None = None
         self.reported_disk = NO_DELAY
         """How long this follower's disk writes take, as last reported to the leader."""
@@ -157,17 +157,18 @@ class FollowedPartition:
             return False
         try:
             log.append_as_follower(batches)
-            partition.traffic.replication_bytes_in += len(batches)
         except ProtocolError as error:
             if log.log_end_offset < position:  # the log was reset for a batch that then failed
                 partition.truncated()
+            partition.feed.recent.clear()  # the log may have accepted an abort marker
             partition.note_failure(error)
             raise
+        partition.traffic.replication_bytes_in += len(batches)
+        if partition.has_readers:
+            partition.cache_for_readers(batches)
         if partition.flush_due:
             partition.request_flush()
         self.leader_state = (high_watermark, deleted_below)
-        if not log.directory.writer.is_running:
-            self.apply_leader_state(high_watermark, deleted_below)
         return True
 
     def append_placeholder(self, position: int, end_offset: int, leader_epoch: int) -> None:
@@ -196,11 +197,17 @@ class FollowedPartition:
         stays.
         """
         partition = self.partition
-        machine, log = partition.machine, partition.usable_log
+        log = partition.usable_log
         self.leader_state = (high_watermark, deleted_below)
-        if machine.on_leader_state(high_watermark, log.written_end_offset):
+        if partition.machine.on_leader_state(high_watermark, log.written_end_offset):
             partition.moved()
-            log = partition.usable_log  # a fetch woken by `moved` may have found the log damaged
+        is_saved = log.log_start_offset <= partition.machine.low_watermark.saved
+        if deleted_below > log.deleted_below or not is_saved:
+            self._delete_below(deleted_below)
+
+    def _delete_below(self, deleted_below: int) -> None:
+        partition = self.partition
+        machine, log = partition.machine, partition.usable_log
         start_offset = min(deleted_below, log.written_end_offset)
         if start_offset > log.log_start_offset:
             logger.info(

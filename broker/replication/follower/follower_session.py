@@ -25,6 +25,7 @@ from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
 from storage.manifest.deletions import Limits
 from storage.runtime.threads import readers
@@ -40,6 +41,7 @@ REQUESTS_MAX = 250
 ROUNDS_MAX = 1_000
 """The limit on consecutive truncations of one log. Each truncation removes at least one leader
 epoch from the log, so reaching the limit indicates a bug."""
+READERS_LEVEL = 29
 
 PartitionKey: TypeAlias = tuple[Uuid, int]
 
@@ -68,7 +70,7 @@ class FollowerSession:
 
     The caller supplies:
 
-    - `wake`, which schedules sending the next message, and `flush`, which sends it at once.
+    - `wake`, which schedules sending the next message.
     - `elsewhere`, which moves a partition from the in-sync to the catch-up stream, or back.
     - `requests`, which yields ascending numbers for SUBSCRIBE requests. Both streams share it, so
       that the leader can recognize a stale request on either.
@@ -87,17 +89,12 @@ class FollowerSession:
         elsewhere: Callable[[Replica], None],
         throttle: Throttle,
         catch_up: bool = False,
-        flush: Callable[[], None] = lambda: None,
     ) -> None:
         self.leader_id = leader_id
         self._broker_epoch = broker_epoch
         self._settings = settings
         self._clock = clock
         self._wake = wake
-        self._flush = flush
-        self._lone: FollowedPartition | None = None
-        """Set to a partition while its new batches are offered to the disk for an immediate write.
-        The in-sync stream acknowledges such a write at once, since no other write is pending."""
         self._followed: dict[PartitionKey, FollowedPartition] = {}
         self._requests: dict[int, FollowedPartition] = {}
         self._streaming: dict[int, FollowedPartition] = {}
@@ -106,13 +103,18 @@ class FollowerSession:
         """Partitions that wait to subscribe until fewer than REQUESTS_MAX requests are pending."""
         self._unwritten: dict[FollowedPartition, None] = {}
         """Partitions that wait to subscribe until their queued writes are done."""
-        self._unacknowledged: list[FollowedPartition] = []
+        self._unacknowledged: dict[FollowedPartition, None] = {}
+        """Partitions whose acknowledgement waits for the throttle."""
         self._request_numbers = requests
         self._elsewhere = elsewhere
         self._throttle = throttle
         self._catch_up = catch_up
-        self._out = bytearray()
-        self._sent_ms = clock.now_ms()
+        self._out: list[bytes] = []
+        self._writer: DirectoryWriter | None = None
+        """That of the last append."""
+        self.is_heard = False
+        """Each message from the leader sets this and `heard_ms`."""
+        self.heard_ms = self._sent_ms = clock.now_ms()
 
     @property
     def streaming_count(self) -> int:
@@ -130,6 +132,7 @@ class FollowerSession:
         self.unfollow(key)
         followed = FollowedPartition(partition, Backoff(2 * self._settings.retry_ms, RETRY_MS_MAX))
         self._followed[key] = followed
+        partition.acknowledge = self.note_written
         self._ask(followed)
 
     def leave_full(self) -> None:
@@ -147,59 +150,67 @@ class FollowerSession:
         followed = self._followed.pop(key, None)
         if followed is not None:
             self._leave(followed, tell=True)
+            self._detach(followed.partition)
+
+    def close(self) -> None:
+        for followed in self._followed.values():
+            self._detach(followed.partition)
+
+    def _detach(self, partition: Replica) -> None:
+        if partition.acknowledge == self.note_written:
+            partition.acknowledge = None
 
     # ---- from the leader
 
     def receive(self, message: Buffer) -> None:
         """Handle a message from the leader. Raises DecodeError on a protocol violation."""
+        self.is_heard = True
+        self.heard_ms = self._clock.now_ms()
         for kind, number, body in frames.iter_frames(message):
-            if kind == frames.DATA:
-                if (followed := self._streaming.get(number)) is not None:
-                    self._data(followed, body)
-            elif kind == frames.STATE:
-                if (followed := self._streaming.get(number)) is not None:
-                    self._state(followed, *frames.STATE_BODY.unpack(body))
-            elif kind == frames.SUBSCRIBED:
-                self._subscribed(number, body)
-            elif kind == frames.COMPACTION_LIMITS:
-                self._limits(number, Limits(*frames.LIMITS_BODY.unpack(body)))
-            elif kind == frames.CANCELLED:
-                if (followed := self._streaming.get(number)) is not None:
-                    self._pause(followed, self._settings.retry_ms, tell=False)
-            elif kind == frames.DAMAGED:
-                if (followed := self._streaming.get(number)) is not None:
-                    self._damaged(followed, *frames.DAMAGED_BODY.unpack(body))
-            elif kind == frames.OTHER_STREAM:
-                if (followed := self._streaming.get(number)) is not None:
-                    self._leave(followed, tell=False)
-                    self._elsewhere(followed.partition)
-            elif kind in (frames.DIVERGING, frames.RESET, frames.REFUSED):
-                self._not_admitted(kind, number, body)
-            elif kind == frames.LONG_DATA and (followed := self._streaming.get(number)) is not None:
-                _, start = frames.split_long_data(body)
-                self._data(followed, body, start)
-        if self._unacknowledged:
-            self._acknowledge()
-        if self._unasked:
-            self._ask_more()
-        idle_ms = self._clock.now_ms() - self._sent_ms
-        if not self._out and idle_ms >= self._settings.keepalive_ms // 2:
+            if kind == frames.DATA and number in self._streaming:
+                self._data(self._streaming[number], body)
+            elif kind == frames.STATE and number in self._streaming:
+                self._state(self._streaming[number], *frames.STATE_BODY.unpack(body))
+            else:
+                self._receive_control(kind, number, body)
+        if self._writer is not None:
+            self._writer.write_if_alone()
+        if not self._out and self.heard_ms - self._sent_ms >= self._settings.keepalive_ms // 2:
             # Sent only in response, so the heartbeat proves to the leader that both directions
             # work.
             self._tell(frames.frame(frames.HEARTBEAT, 0))
+
+    def _receive_control(self, kind: int, number: int, body: memoryview) -> None:
+        followed = self._streaming.get(number)
+        if kind == frames.SUBSCRIBED:
+            self._subscribed(number, body)
+        elif kind in (frames.DIVERGING, frames.RESET, frames.REFUSED):
+            self._not_admitted(kind, number, body)
+        elif followed is None:
+            pass  # a heartbeat, or a late frame of an ended subscription
+        elif kind == frames.COMPACTION_LIMITS:
+            self._limits(number, Limits(*frames.LIMITS_BODY.unpack(body)))
+        elif kind == frames.CANCELLED:
+            self._pause(followed, self._settings.retry_ms, tell=False)
+        elif kind == frames.DAMAGED:
+            self._damaged(followed, *frames.DAMAGED_BODY.unpack(body))
+        elif kind == frames.OTHER_STREAM:
+            self._leave(followed, tell=False)
+            self._elsewhere(followed.partition)
+        elif kind == frames.LONG_DATA:
+            _, start = frames.split_long_data(body)
+            self._data(followed, body, start)
+        self._ask_more()
 
     def _data(
         self, followed: FollowedPartition, body: memoryview, start: int = frames.DATA_PREFIX.size
     ) -> None:
         """Append the batches of a DATA frame, which begin at byte `start` of its body."""
-        prefix = frames.DATA_PREFIX
-        if len(body) < prefix.size:
+        if len(body) < start:
             raise DecodeError(f"a data frame of {len(body)} bytes")
-        position, high_watermark, deleted_below = prefix.unpack_from(body)
-        batches = body[start:]
-        partition = followed.partition
+        position, high_watermark, deleted_below = frames.DATA_PREFIX.unpack_from(body)
         try:
-            fits = followed.append(position, batches, high_watermark, deleted_below)
+            fits = followed.append(position, body[start:], high_watermark, deleted_below)
         except (ProtocolError, DecodeError) as error:
             self._failed(followed, error)
             return
@@ -207,15 +218,11 @@ class FollowerSession:
             self._leave(followed, tell=True)
             self._ask(followed)
             return
-        if self._is_throttled(partition):
-            self._throttle.take(len(batches), self._clock.now_ms())
-        writer = partition.usable_log.directory.writer
-        if writer.is_running:
-            self._lone = followed
-            writer.write_if_alone()
-            self._lone = None
-        else:
-            self._note_progress(followed)
+        if followed.partition.throttled is not NOT_THROTTLED and self._is_throttled(followed):
+            self._throttle.take(len(body) - start, self.heard_ms)
+        self._writer = followed.partition.usable_log.directory.writer
+        if not self._writer.is_running:
+            self.note_written(followed.partition)
 
     def _damaged(
         self, followed: FollowedPartition, position: int, end_offset: int, leader_epoch: int
@@ -223,14 +230,11 @@ class FollowerSession:
         if self._guarded(
             followed, lambda: followed.append_placeholder(position, end_offset, leader_epoch)
         ):
-            self._note_progress(followed)
+            self._acknowledge(followed)
 
-    def _is_throttled(self, partition: Replica) -> bool:
-        throttled = partition.throttled
-        if throttled is NOT_THROTTLED:
-            return False
-        node_id = self._settings.node_id
-        return throttled.takes(node_id) and node_id not in partition.isr
+    def _is_throttled(self, followed: FollowedPartition) -> bool:
+        partition, node_id = followed.partition, self._settings.node_id
+        return partition.throttled.takes(node_id) and node_id not in partition.isr
 
     def _subscribed(self, request: int, body: memoryview) -> None:
         number, high_watermark, deleted_below, *described = frames.SUBSCRIBED_BODY.unpack(body)
@@ -252,6 +256,7 @@ class FollowerSession:
         followed.backoff.reset()
         followed.rounds = 0
         followed.acknowledged = None
+        followed.reported_readers = False
         self._streaming[number] = followed
         self._report_disk(followed)
         self._state(followed, high_watermark, deleted_below)
@@ -260,7 +265,7 @@ class FollowerSession:
         elif followed.partition.durable:
             followed.partition.request_flush()
         else:
-            self._note_progress(followed)
+            self._acknowledge(followed)
 
     def _outdated(
         self, followed: FollowedPartition, leader_log: LeaderLog, deleted_below: int
@@ -289,8 +294,9 @@ class FollowerSession:
                 body = frames.COMPACTED_BODY.pack(*report)
                 self._tell(frames.frame(frames.COMPACTED, number, body))
 
-        if (followed := self._streaming.get(number)) is not None:
-            followed.partition.compaction.on_limits(limits, send)
+        partition = self._streaming[number].partition
+        partition.compaction.on_limits(limits, send)
+        partition.check_soon()
 
     def _state(self, followed: FollowedPartition, high_watermark: int, deleted_below: int) -> None:
         try:
@@ -377,13 +383,12 @@ class FollowerSession:
 
     # ---- to the leader
 
-    def next_message(self) -> bytes | None:
+    def next_message(self) -> list[bytes] | None:
         if not self._out:
             return None
-        message = bytes(self._out)
-        self._out.clear()
-        self._sent_ms = self._clock.now_ms()
-        return message
+        parts, self._out = self._out, []
+        self._sent_ms = self.heard_ms
+        return parts
 
     def note_written(self, partition: Replica, has_dropped: bool = False) -> None:
         """Acknowledge to the leader the data that this follower has just written or synced.
@@ -394,19 +399,14 @@ class FollowerSession:
         followed = self._followed.get((partition.topic_id, partition.index))
         if followed is None:
             return
-        if followed in self._unwritten:
+        if followed.subscription is not None and not has_dropped:
+            self._acknowledge(followed)
+            self._state(followed, *followed.leader_state)
+        elif followed in self._unwritten:
             del self._unwritten[followed]
             self._ask(followed)
         elif has_dropped:
             self._failed(followed, partition.usable_log.directory.free_space.error())
-        elif followed.subscription is not None:
-            if followed is self._lone and not self._catch_up:
-                self._add_acknowledgement(followed, followed.subscription)
-                self._flush()
-            else:
-                self._note_progress(followed)
-                self._acknowledge()
-            self._state(followed, *followed.leader_state)
 
     def note_disk_delay(self, partition: Replica) -> None:
         """Report to the leader how long the partition's disk writes take, if that has changed."""
@@ -434,14 +434,11 @@ class FollowerSession:
             body = frames.OFFSET_BODY.pack(followed.saved_log_start_offset)
             self._tell(frames.frame(frames.LOG_START, followed.subscription, body))
 
-    def _note_progress(self, followed: FollowedPartition) -> None:
-        if not followed.unacknowledged:
-            followed.unacknowledged = True
-            self._unacknowledged.append(followed)
-
     def on_tick(self, now_ms: int) -> None:
         """Retry paused partitions, and send the acknowledgements that the throttle allows."""
-        self._acknowledge()
+        for followed in [*self._unacknowledged]:
+            del self._unacknowledged[followed]
+            self._acknowledge(followed)
         self._ask_more()
         if not self._paused:
             return
@@ -451,25 +448,26 @@ class FollowerSession:
             followed.retry_at_ms = None
             self._ask(followed)
 
-    def _acknowledge(self) -> None:
-        if not self._unacknowledged:
+    def _acknowledge(self, followed: FollowedPartition) -> None:
+        end_offset = followed.partition.counted_end
+        if followed.subscription is None or end_offset == followed.acknowledged:
             return
-        in_debt = self._catch_up and self._throttle.wait_ms(self._clock.now_ms()) > 0
-        unpaid = []
-        for followed in self._unacknowledged:
-            if followed.subscription is not None:
-                if in_debt and self._is_throttled(followed.partition):
-                    unpaid.append(followed)
-                    continue
-                self._add_acknowledgement(followed, followed.subscription)
-            followed.unacknowledged = False
-        self._unacknowledged = unpaid
-        self._wake()
+        if self._catch_up and self._must_wait(followed):
+            self._unacknowledged[followed] = None
+            return
+        if followed.partition.has_readers != followed.reported_readers:
+            self._report_readers(followed, followed.subscription)
+        followed.acknowledged = end_offset
+        self._tell(frames.acknowledgement(followed.subscription, end_offset))
 
-    def _add_acknowledgement(self, followed: FollowedPartition, subscription: int) -> None:
-        if (end := followed.partition.counted_end) != followed.acknowledged:
-            followed.acknowledged = end
-            self._out += frames.acknowledgement(subscription, end)
+    def _must_wait(self, followed: FollowedPartition) -> bool:
+        return self._throttle.wait_ms(self._clock.now_ms()) > 0 and self._is_throttled(followed)
+
+    def _report_readers(self, followed: FollowedPartition, subscription: int) -> None:
+        if followed.partition.host.level >= READERS_LEVEL:
+            followed.reported_readers = followed.partition.has_readers
+            body = frames.READERS_BODY.pack(followed.reported_readers)
+            self._tell(frames.frame(frames.READERS, subscription, body))
 
     def _ask_more(self) -> None:
         while self._unasked and len(self._requests) < REQUESTS_MAX:
@@ -531,9 +529,10 @@ class FollowerSession:
         self._paused.pop(followed, None)
         self._unasked.pop(followed, None)
         self._unwritten.pop(followed, None)
+        self._unacknowledged.pop(followed, None)
 
     def _tell(self, encoded: bytes) -> None:
-        self._out += encoded
+        self._out.append(encoded)
         self._wake()
 
 

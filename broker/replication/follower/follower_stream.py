@@ -12,11 +12,9 @@ import contextlib
 import logging
 import random
 from collections.abc import Callable, Iterator
-from functools import partial
 
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 
-from broker.common.internal.messages import Message
 from broker.common.internal.stream import StreamClosed
 from broker.generated.replication_pb2 import (
     STREAM_KIND_CATCH_UP,
@@ -107,12 +105,13 @@ class FollowerStream:
     def take_silence(self) -> bool:
         """Return whether the leader has sent nothing since the last call. Always False if the
         stream is neither connected nor trying to connect."""
+        self._note_heard()
         is_heard, self._is_heard = self._is_heard, False
         return not is_heard and (self._wanted.is_set() or self._session is not None)
 
-    def note_written(self, partition: Replica, has_dropped: bool) -> None:
-        if self._session is not None:
-            self._session.note_written(partition, has_dropped)
+    def _note_heard(self) -> None:
+        if self._session is not None and self._session.is_heard:
+            self._is_heard, self._session.is_heard = True, False
 
     def note_disk_delay(self, partition: Replica) -> None:
         if self._session is not None:
@@ -172,7 +171,6 @@ class FollowerStream:
                 settings=self._settings,
                 clock=self._clock,
                 wake=sender.wake,
-                flush=sender.flush,
                 requests=self._requests,
                 elsewhere=self._elsewhere,
                 throttle=self._throttle,
@@ -186,6 +184,8 @@ class FollowerStream:
                     session.follow(partition)
                 await self._pump(session, stream, sender)
             finally:
+                self._note_heard()
+                session.close()
                 self._session = None
 
     async def _handshake(self, stream: ReplicaStream, broker_epoch: int) -> None:
@@ -222,46 +222,26 @@ class FollowerStream:
         reason = ""
         try:
             async with asyncio.TaskGroup() as group:
-                heard = _Heard(self._clock.now_ms())
-                group.create_task(sender.run(partial(_next_message, session)))
-                group.create_task(self._tick(session, heard))
-                await stream.read_each(partial(self._receive, session, heard))
+                group.create_task(sender.run(session.next_message))
+                group.create_task(self._tick(session))
+                await stream.read_each(session.receive)
         except* (StreamClosed, DecodeError) as ended:
             reason = "; ".join(str(error) for error in ended.exceptions)
         raise StreamClosed(reason)
 
-    def _receive(self, session: FollowerSession, heard: _Heard, message: Message) -> None:
-        session.receive(message)
-        heard.at_ms = self._clock.now_ms()
-        self._is_heard = True
-
-    async def _tick(self, session: FollowerSession, heard: _Heard) -> None:
+    async def _tick(self, session: FollowerSession) -> None:
         settings = self._settings
         self._used_ms = self._clock.now_ms()
         while True:
             await next_tick(settings.retry_ms if session.paused else 100)
             now_ms = self._clock.now_ms()
             session.on_tick(now_ms)
-            if now_ms - heard.at_ms > SILENT_KEEPALIVES_MAX * settings.keepalive_ms:
+            if now_ms - session.heard_ms > SILENT_KEEPALIVES_MAX * settings.keepalive_ms:
                 raise StreamClosed("the leader is silent")
             if self._partitions:
                 self._used_ms = now_ms
             elif now_ms - self._used_ms > settings.idle_ms_max:
                 raise StreamClosed("nothing is to be followed")
-
-
-def _next_message(session: FollowerSession) -> tuple[bytes] | None:
-    message = session.next_message()
-    return None if message is None else (message,)
-
-
-class _Heard:
-    """The time of the leader's last message."""
-
-    __slots__ = ("at_ms",)
-
-    def __init__(self, at_ms: int) -> None:
-        self.at_ms = at_ms
 
 
 class FollowerStreams:
@@ -341,10 +321,6 @@ class FollowerStreams:
     def leave_full(self) -> None:
         for stream in self._streams.values():
             stream.leave_full()
-
-    def note_written(self, partition: Replica, has_dropped: bool) -> None:
-        if (stream := self._stream_of(partition)) is not None:
-            stream.note_written(partition, has_dropped)
 
     def note_disk_delay(self, partition: Replica) -> None:
         if (stream := self._stream_of(partition)) is not None:

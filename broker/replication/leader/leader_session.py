@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 
 from broker.replication.compaction import LeaderLog, Report
-from broker.replication.feed import next_offset_of
+from broker.replication.feed import Batches, next_offset_of
 from broker.replication.leader.cold_reads import SliceReader
 from broker.replication.leader.send_queue import SendQueue
 from broker.replication.leader.subscription import Subscription
@@ -55,11 +55,12 @@ class LeaderSession:
     A session serves at most `subscriptions_max` partitions. A partition's unacknowledged data is
     limited to `partition_credit_bytes` plus one batch. send_queue.py limits the stream as a whole.
 
-    The caller supplies three callbacks:
+    The caller supplies these callbacks:
 
     - `find(topic_id, index)` returns this broker's replica, or raises ProtocolError.
     - `wake` schedules a call of `next_message`, and must be cheap.
-    - `flush` calls `next_message` at once.
+    - `wake_later` schedules one within ARRIVAL_MS_MAX (send_queue.py).
+    - `on_closed` ends the stream.
     """
 
     def __init__(
@@ -77,12 +78,15 @@ class LeaderSession:
         reader: SliceReader,
         catch_up: bool = False,
         throttle: Throttle | None = None,
-        flush: Callable[[], None] = lambda: None,
+        wake_later: Callable[[], None] = lambda: None,
+        on_closed: Callable[[], None] = lambda: None,
     ) -> None:
-        self.flush = flush
         self.follower_id = follower_id
         self.catch_up = catch_up
         self.closed = False
+        self.is_heard = False
+        """Each message from the follower sets this."""
+        self._on_closed = on_closed
         self._reader = reader
         self._cold_reads = 0
         self._cold_requests = 0
@@ -95,15 +99,25 @@ class LeaderSession:
         self._subscriptions_max = subscriptions_max
         self._subscriptions: dict[int, Subscription] = {}
         self._next_number = 1
-        self._control = bytearray()
+        self._parts: list[Buffer] = []
+        """The frames of the next message, in order."""
         self._untold: dict[Subscription, None] = {}
         """Subscriptions whose high watermark or `deleted_below` moved since the last frame."""
+        self._is_state_due = False
         self._at_damage: dict[Subscription, None] = {}
         """Subscriptions that wait for a repair of the leader's log. Each tick retries them."""
         self._queue = SendQueue(
-            clock, wake, credit_bytes=credit_bytes, catch_up=catch_up, throttle=throttle
+            clock,
+            send=self._add_data,
+            wake=wake,
+            wake_later=wake_later,
+            credit_bytes=credit_bytes,
+            catch_up=catch_up,
+            throttle=throttle,
         )
-        self._last_message_ms = clock.now_ms()
+        self.appended = self._queue.appended
+        self._now_ms = self._last_message_ms = clock.now_ms()
+        """The clock is read once for each message."""
 
     # ---- from the follower
 
@@ -111,33 +125,56 @@ class LeaderSession:
         """Handle a message from the follower. Raises DecodeError on a protocol violation."""
         if self.closed:
             return  # stale: a newer stream may have replaced this one
+        self.is_heard = True
+        self._now_ms = self._clock.now_ms()
         for kind, number, body in frames.iter_frames(message):
             if kind == frames.ACKNOWLEDGE:
-                (log_end,) = frames.OFFSET_BODY.unpack(body)
-                self._acknowledged(number, log_end)
+                self._acknowledged(number, *frames.OFFSET_BODY.unpack(body))
             elif kind == frames.SUBSCRIBE:
                 self._subscribe(number, frames.decode_subscribe(body))
-            elif kind == frames.UNSUBSCRIBE:
-                if (subscription := self._subscriptions.get(number)) is not None:
-                    self.drop(subscription)
-                    subscription.end()
-            elif kind == frames.CANNOT_APPEND:
-                (code,) = frames.CODE_BODY.unpack(body)
-                self._cannot_append(number, code)
-            elif kind == frames.LOG_START:
-                (log_start,) = frames.OFFSET_BODY.unpack(body)
-                if (subscription := self._subscriptions.get(number)) is not None:
-                    subscription.log_start_saved(log_start)
-            elif kind == frames.COMPACTED:
-                self._compacted(number, Report(*frames.COMPACTED_BODY.unpack(body)))
-            elif kind == frames.DISK_DELAY:
-                delay = DiskDelay(*frames.DELAY_BODY.unpack(body))
-                if (subscription := self._subscriptions.get(number)) is not None:
-                    was_slow = subscription.slow
-                    subscription.disk_reported(delay)
-                    if subscription.slow != was_slow:
-                        self._queue.speed_changed(subscription)
-        self._queue.wake_if_waiting()  # acknowledgements may allow more data to be sent
+            elif number in self._subscriptions:  # otherwise the frame is late
+                self._receive_report(self._subscriptions[number], kind, body)
+        if any(self._queue.waiting):  # acknowledgements may allow more data to be sent
+            self._wake()
+
+    def _acknowledged(self, number: int, end_offset: int) -> None:
+        if (subscription := self._subscriptions.get(number)) is None:
+            return  # a late acknowledgement of an ended subscription
+        if end_offset > subscription.position:
+            raise DecodeError(
+                f"broker {self.follower_id} acknowledges {end_offset}; "
+                f"it was sent up to {subscription.position}"
+            )
+        self._queue.acknowledged(subscription, end_offset, self._now_ms)
+        machine = subscription.partition.machine
+        if subscription.position < machine.log_end_offset and not self._queue.defers(subscription):
+            self._queue.add(subscription)
+        # If a follower could join the ISR on the catch-up stream, acks=all would wait for a stream
+        # that carries backlogs and throttled data.
+        if self.catch_up:
+            return
+        if effects := machine.on_progress(self.follower_id, end_offset, self._now_ms):
+            subscription.partition.run(effects)
+
+    def _receive_report(self, subscription: Subscription, kind: int, body: memoryview) -> None:
+        match kind:
+            case frames.UNSUBSCRIBE:
+                self.drop(subscription)
+                subscription.end()
+            case frames.CANNOT_APPEND:
+                self._cannot_append(subscription, *frames.CODE_BODY.unpack(body))
+            case frames.LOG_START:
+                subscription.log_start_saved(*frames.OFFSET_BODY.unpack(body))
+            case frames.COMPACTED:
+                report = Report(*frames.COMPACTED_BODY.unpack(body))
+                subscription.partition.compaction.on_report(self.follower_id, report)
+                subscription.partition.check_soon()
+            case frames.DISK_DELAY:
+                subscription.disk_reported(DiskDelay(*frames.DELAY_BODY.unpack(body)))
+                self._queue.regroup(subscription)
+            case frames.READERS:
+                (subscription.has_readers,) = frames.READERS_BODY.unpack(body)
+                self.mark_state(subscription)
 
     def _subscribe(self, request: int, ask: Subscribe, loads: int = 0) -> None:
         """Respond to a SUBSCRIBE request, which has already waited for `loads` disk reads."""
@@ -218,37 +255,12 @@ class LeaderSession:
             subscription.reported_full(ask.log_start_offset)
             return
         self._subscriptions[number] = subscription
+        self._queue.regroup(subscription)
         subscription.begin(ask.broker_epoch)
         subscription.log_start_saved(ask.log_start_offset)
         self._queue.add(subscription)
 
-    def _acknowledged(self, number: int, log_end: int) -> None:
-        subscription = self._subscriptions.get(number)
-        if subscription is None:
-            return  # a late acknowledgement of an ended subscription
-        if log_end > subscription.position:
-            raise DecodeError(
-                f"broker {self.follower_id} acknowledges {log_end}; "
-                f"it was sent up to {subscription.position}"
-            )
-        self._queue.acknowledged(subscription, log_end)
-        partition = subscription.partition
-        subscription.progressed(log_end)
-        if (
-            subscription.active
-            and not subscription.queued
-            and subscription.position < partition.machine.log_end_offset
-        ):
-            self._queue.add_or_gather(subscription)
-
-    def _compacted(self, number: int, report: Report) -> None:
-        if (subscription := self._subscriptions.get(number)) is not None:
-            subscription.partition.compaction.on_report(self.follower_id, report)
-
-    def _cannot_append(self, number: int, code: int) -> None:
-        subscription = self._subscriptions.get(number)
-        if subscription is None:
-            return
+    def _cannot_append(self, subscription: Subscription, code: int) -> None:
         partition = subscription.partition
         logger.warning(
             "broker %d cannot append to %s-%d (error %d)",
@@ -262,17 +274,19 @@ class LeaderSession:
 
     # ---- from the partitions
 
-    def appended(self, subscription: Subscription, size: int) -> None:
-        self._queue.appended(subscription, size)
-
     def mark_state(self, subscription: Subscription) -> None:
         """Note that the high watermark or `deleted_below` has changed. The follower receives both
-        with the next DATA frame, or at the next `on_tick`."""
+        with the next DATA frame or the next `on_tick`, or at once if consumers read there."""
         self._untold[subscription] = None
+        if subscription.has_readers:
+            self._is_state_due = True
+            self._wake()
 
     def send_limits(self, subscription: Subscription, limits: Limits) -> None:
-        body = frames.LIMITS_BODY.pack(*limits)
-        self._tell(frames.frame(frames.COMPACTION_LIMITS, subscription.number, body))
+        if limits != subscription.limits:
+            subscription.limits = limits
+            body = frames.LIMITS_BODY.pack(*limits)
+            self._tell(frames.frame(frames.COMPACTION_LIMITS, subscription.number, body))
 
     def cancel(self, subscription: Subscription, code: ErrorCode) -> None:
         """End a subscription and send the error code to the follower."""
@@ -307,87 +321,60 @@ class LeaderSession:
 
     # ---- to the follower
 
-    @property
-    def is_gathering(self) -> bool:
-        """Whether the last `next_message` call held data back for batching. If so, the caller must
-        call it again 20 ms later (ARRIVAL_MS_MAX in send_queue.py)."""
-        return self._queue.is_gathering
-
     def next_message(self) -> list[Buffer] | None:
         """Return the next message, if any. It can exceed the configured size by one batch."""
-        parts: list[Buffer] = []
-        if self._control:  # first, since SUBSCRIBED must precede its DATA
-            self._add_control(parts)
-        size = self._queue.send(parts, self._message_bytes, self._add_data)
-        if self._control:  # reading may have ended a subscription
-            self._add_control(parts)
-        if not parts:
+        self._now_ms = self._clock.now_ms()
+        self._queue.fill_message(self._message_bytes, self._now_ms)
+        if self._is_state_due:
+            self._add_states()
+        if not self._parts:
             return None
-        self._last_message_ms = self._clock.now_ms()
-        if size:
-            self._queue.message_sent(self._last_message_ms)
+        self._last_message_ms = self._now_ms
+        parts, self._parts = self._parts, []
         return parts
 
-    def _add_control(self, parts: list[Buffer]) -> None:
-        parts.append(bytes(self._control))
-        self._control.clear()
+    def _add_states(self) -> None:
+        self._is_state_due = False
+        for subscription in self._untold:
+            partition = subscription.partition
+            offsets = partition.machine.high_watermark, partition.usable_log.deleted_below
+            self._parts.append(frames.state(subscription.number, *offsets))
+        self._untold.clear()
 
-    def _add_data(self, parts: list[Buffer], subscription: Subscription, available: int) -> int:
-        """Add a DATA frame to `parts` if flow control allows, and return the size of its batches.
-        `available` is the byte limit for the frame, which one batch may exceed."""
-        partition = subscription.partition
-        position = subscription.position
-        share = self._partition_credit_bytes - subscription.in_flight_bytes
-        if (
-            subscription.in_flight_bytes
-            and share <= 0
-            and position < partition.machine.log_end_offset
-        ):
-            return 0  # the next acknowledgement requeues the subscription
-        try:
-            found = self._find_data(subscription, min(available, share))
-        except NotRepaired as error:
-            self._met_damage(parts, subscription, error)
-            return 0
-        except ProtocolError as error:
-            self._give_up(subscription, error.code)
-            return 0
-        if found is None:
+    def _add_data(self, subscription: Subscription, available: int) -> int:
+        """Add a DATA frame to the message if flow control allows, and return the size of its
+        batches. `available` is the byte limit for the frame, which one batch may exceed."""
+        if (found := self._find_data(subscription, available)) is None:
             return 0
         batches, next_offset = found
         size = sum(map(len, batches))
-        machine = partition.machine
-        parts.append(
-            frames.data_header(
-                subscription.number,
-                position,
-                machine.high_watermark,
-                partition.deleted_below,
-                size,
-            )
-        )
-        parts.extend(batches)
+        partition = subscription.partition
+        offsets = partition.machine.high_watermark, partition.usable_log.deleted_below
+        header = frames.data_header(subscription.number, subscription.position, *offsets, size)
+        self._parts += (header, *batches)
         subscription.position = next_offset
-        is_all = next_offset >= machine.log_end_offset
-        self._queue.sent(subscription, size, is_all=is_all)
+        self._queue.sent(subscription, size, self._now_ms)
         partition.traffic.replication_bytes_out += size
         self._untold.pop(subscription, None)
         partition.feed.sent()
-        if subscription.throttled:
-            self._go_on_throttled(subscription)
-        elif not is_all or self.catch_up:
-            self._queue.add(subscription)
+        if next_offset < partition.machine.log_end_offset or self.catch_up:
+            self._go_on(subscription)
         return size
 
-    def _met_damage(
-        self, parts: list[Buffer], subscription: Subscription, error: NotRepaired
-    ) -> None:
+    def _go_on(self, subscription: Subscription) -> None:
+        subscription.gather_until_ms = 0  # a follower that lags has nothing to wait for
+        if subscription.throttled:
+            self._go_on_throttled(subscription)
+        else:
+            self._queue.add(subscription)
+
+    def _met_damage(self, subscription: Subscription, error: NotRepaired) -> None:
         position = subscription.position
         if (placeholder := subscription.skip_damage(error)) is None:
             self._at_damage[subscription] = None
         else:
             body = frames.DAMAGED_BODY.pack(position, *placeholder)
-            parts.append(frames.frame(frames.DAMAGED, subscription.number, body))
+            self._tell(frames.frame(frames.DAMAGED, subscription.number, body))
             self._queue.add(subscription)
 
     def _go_on_throttled(self, subscription: Subscription) -> None:
@@ -407,20 +394,33 @@ class LeaderSession:
         else:
             self._queue.add(subscription)
 
-    def _find_data(
-        self, subscription: Subscription, bytes_max: int
-    ) -> tuple[list[Buffer], int] | None:
+    def _find_data(self, subscription: Subscription, available: int) -> Batches | None:
         """The next whole batches for the follower, and the offset after them.
 
-        None if there is nothing to send, if a thread still reads the batches from disk, or if the
-        follower's other stream (in-sync or catch-up) has to send them.
+        None if there is nothing to send or no credit, if a thread still reads the batches from
+        disk, or if the follower's other stream (in-sync or catch-up) has to send them.
         """
+        machine = subscription.partition.machine
+        bytes_max = min(available, self._partition_credit_bytes - subscription.in_flight_bytes)
+        if bytes_max <= 0 < subscription.in_flight_bytes and subscription.is_behind:
+            return None  # the next acknowledgement requeues the subscription
+        is_in_sync = self.follower_id in machine.maximal_isr and not self.catch_up
+        if is_in_sync and subscription.read is None:
+            kept = subscription.partition.feed.tail.read(subscription.position, bytes_max)
+            if kept is not None:
+                return kept
+        try:
+            return self._read_log(subscription, bytes_max)
+        except NotRepaired as error:
+            self._met_damage(subscription, error)
+        except ProtocolError as error:
+            self._give_up(subscription, error.code)
+        return None
+
+    def _read_log(self, subscription: Subscription, bytes_max: int) -> Batches | None:
         if subscription.read is not None:
             batches, subscription.read = subscription.read, None
             return [batches], next_offset_of(batches)
-        if (kept := subscription.find_kept(bytes_max)) is not None:
-            subscription.loads = 0
-            return kept
         find = partial(subscription.find, bytes_max)
         try:
             found = from_cache(find) if subscription.loads < LOADS_MAX else find()
@@ -484,15 +484,11 @@ class LeaderSession:
         """Send changed high watermarks and deletions, or a heartbeat if idle."""
         while self._at_damage:
             self._queue.add(self._at_damage.popitem()[0])
-        for subscription in self._untold:
-            partition = subscription.partition
-            body = frames.STATE_BODY.pack(partition.high_watermark, partition.deleted_below)
-            self._control += frames.frame(frames.STATE, subscription.number, body)
-        self._untold.clear()
-        if not self._control and now_ms - self._last_message_ms >= self._keepalive_ms:
-            self._control += frames.frame(frames.HEARTBEAT, 0)
-        if self._control:
+        if self._untold:
+            self._is_state_due = True
             self._wake()
+        elif not self._parts and now_ms - self._last_message_ms >= self._keepalive_ms:
+            self._tell(frames.frame(frames.HEARTBEAT, 0))
         else:
             self._queue.wake_if_waiting()
 
@@ -502,9 +498,8 @@ class LeaderSession:
         for subscription in [*self._subscriptions.values()]:
             self.drop(subscription)
             subscription.end()
-        self._queue.clear()
-        self._wake()
+        self._on_closed()
 
     def _tell(self, encoded: bytes) -> None:
-        self._control += encoded
+        self._parts.append(encoded)
         self._wake()

@@ -7,21 +7,20 @@ behind or throttled use a separate *catch-up stream*.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
 from itertools import takewhile
 from typing import Final, TypeAlias
 
-from broker.replication.leader.subscription import Subscription
-from broker.replication.stream.frames import Buffer
-from broker.replication.throttle import UNLIMITED, Throttle
+from broker.replication.leader.subscription import Group, InFlight, Subscription
+from broker.replication.throttle import NOT_THROTTLED, UNLIMITED, Throttle
+from ottla.core import checked
 from ottla.core.clock import Clock
 
 GATHER_BYTES: Final = 128 * 1024
 """A stream stops holding data back for batching once it has this many unsent bytes."""
 UNAWAITED_BYTES: Final = 512 * 1024
 """If no acks=all producer waits for a partition, its data can be held back beyond GATHER_BYTES,
-until the partition has this many unsent bytes (`SendQueue.add_or_gather`)."""
+until the partition has this many unsent bytes (`SendQueue.defers`)."""
 LATE_MS: Final = 3
 """An acknowledgement is *late* if it takes this much longer than the stream's shortest round trip.
 That indicates a busy broker."""
@@ -51,60 +50,8 @@ THROTTLED_BYTES_WITHOUT_RATE = 1024 * 1024
 """The limit if only the follower has a rate, which the leader does not know. Kafka's followers
 receive as much before their throttle takes effect."""
 
-Send: TypeAlias = Callable[[list[Buffer], Subscription, int], int]
-"""Adds a subscription's batches to a message, given a byte limit. Returns the bytes added."""
-
-
-class Gathering:
-    """Holds small batches back to send them together, as in Nagle's algorithm (RFC 896).
-
-    Each message has a high fixed cost. While a message is unacknowledged, new data therefore waits
-    until GATHER_BYTES have collected or ARRIVAL_MS_MAX has passed since that message was sent.
-    Waiting longer would leave the followers idle. If all earlier data is acknowledged, new data is
-    sent at once.
-    """
-
-    __slots__ = ("_awaited", "_bytes", "_is_full", "_sent_ms")
-
-    def __init__(self) -> None:
-        self._bytes = 0
-        self._is_full = False
-        self._awaited: Subscription | None = None
-        """New data waits until the follower has acknowledged this subscription's data."""
-        self._sent_ms = 0
-
-    def appended(self, size: int) -> bool:
-        """Count appended bytes, and return whether there are enough to send."""
-        self._bytes += size
-        return self._bytes >= GATHER_BYTES
-
-    def add(self, subscription: Subscription, *, is_all: bool) -> None:
-        """Record that the message being built has data of `subscription`. `waits` can then hold the
-        next message back until the follower has acknowledged that data.
-
-        `is_all` means that the data reaches the leader's log end. If it does not, the following
-        message is not held back, since more data is ready.
-        """
-        # Do not wait for an acknowledgement that an fsync, a slow disk or a large frame delays.
-        if not (subscription.partition.durable or subscription.slow or subscription.large):
-            self._awaited = subscription
-        if not is_all:
-            self._is_full = True
-
-    def sent(self, now_ms: int) -> None:
-        self._bytes = GATHER_BYTES if self._is_full else 0
-        self._is_full = False
-        self._sent_ms = now_ms
-
-    def waits(self, now_ms: int) -> bool:
-        """Whether new data should linger instead of being sent now."""
-        awaited = self._awaited
-        return (
-            awaited is not None
-            and awaited.in_flight_bytes > 0
-            and self._bytes < GATHER_BYTES
-            and now_ms - self._sent_ms < ARRIVAL_MS_MAX
-        )
+Send: TypeAlias = Callable[[Subscription, int], int]
+"""Adds a subscription's batches to the message, given a byte limit. Returns the bytes added."""
 
 
 class SendQueue:
@@ -119,99 +66,117 @@ class SendQueue:
     - Replicas on a slow disk of the follower share a limit as large as the whole credit. Their
       bytes are counted separately.
 
-    Subscriptions with data are served in this order: internal topics, other topics, replicas on
-    slow disks, partitions with large frames, throttled replicas (KIP-73, catch-up stream only).
+    Each subscription belongs to a *group*, which only `regroup` changes. The groups are served in
+    this order: internal topics, other topics, replicas on slow disks, partitions with large frames,
+    throttled replicas (KIP-73, catch-up stream only).
 
-    `wake` is called when there is data to send.
+    Each message has a high fixed cost, so small batches *linger*, as in Nagle's algorithm (RFC
+    896). While a message is unacknowledged, new data waits until GATHER_BYTES have collected or
+    ARRIVAL_MS_MAX has passed since that message was sent. Waiting longer would leave the follower
+    idle.
+
+    `wake` schedules a call of `fill_message`, and `wake_later` one within ARRIVAL_MS_MAX.
 
     `throttle` enforces `leader.replication.throttled.rate`, but delays data only on a catch-up
     stream. On an in-sync stream a throttled replica is about to join the ISR, so its bytes count
     against the rate but are not delayed.
     """
 
-    __slots__ = (
-        "_catch_up",
-        "_clock",
-        "_credit_bytes",
-        "_deferred",
-        "_gathering",
-        "_internal",
-        "_large",
-        "_others",
-        "_round_trip_ms",
-        "_shared_until_ms",
-        "_slow",
-        "_throttle",
-        "_throttled",
-        "_wake",
-        "in_flight_bytes",
-        "is_gathering",
-        "slow_in_flight_bytes",
-        "throttled_in_flight_bytes",
-    )
-
     def __init__(
         self,
         clock: Clock,
-        wake: Callable[[], None],
         *,
+        send: Send,
+        wake: Callable[[], None],
+        wake_later: Callable[[], None],
         credit_bytes: int,
         catch_up: bool,
         throttle: Throttle | None,
     ) -> None:
         self._clock = clock
+        self._send = send
         self._wake = wake
+        self._wake_later = wake_later
         self._credit_bytes = credit_bytes
         self._catch_up = catch_up
         self._throttle = throttle
-        self._gathering = Gathering()
-        self._internal: deque[Subscription] = deque()
-        self._others: deque[Subscription] = deque()
-        self._slow: deque[Subscription] = deque()
-        self._large: deque[Subscription] = deque()
+        self._in_flight = InFlight()
+        self._internal = Group(self._in_flight)
+        self._others = Group(self._in_flight)
+        self._large = Group(self._in_flight)
+        self._slow = Group(InFlight())
+        self._throttled = Group(InFlight())
+        self._small_groups = (self._internal, self._others, self._slow)
         self._deferred: dict[Subscription, None] = {}
         """Subscriptions whose data is held back for batching, longest-waiting first."""
+        self.waiting = (*self._small_groups, self._large, self._throttled, self._deferred)
+        """All of these are empty if there is nothing to send."""
+        self._gathered_bytes = 0
+        self._awaited: Subscription | None = None
+        """New data lingers until the follower has acknowledged this subscription's data."""
+        self._sent_ms = 0
         self._shared_until_ms = 0
         self._round_trip_ms = ROUND_TRIP_MS_MAX
-        self._throttled: deque[Subscription] = deque()
-        self.in_flight_bytes = 0
-        """Bytes sent on this stream and not yet acknowledged."""
-        self.throttled_in_flight_bytes = 0
-        self.slow_in_flight_bytes = 0
-        self.is_gathering = False
-        """Whether the last `send` call held data back for batching. If so, the caller must call it
-        again ARRIVAL_MS_MAX later."""
+
+    # ---- groups
+
+    def regroup(self, subscription: Subscription) -> None:
+        """Call this for a new subscription, and after a change of `slow`, `large` or `throttled`.
+        Its place in the queue and its bytes in flight move with it."""
+        before, group = subscription.group, self._group_of(subscription)
+        if group is before:
+            return
+        subscription.group = group
+        before.in_flight.bytes -= subscription.in_flight_bytes
+        group.in_flight.bytes += subscription.in_flight_bytes
+        if subscription in before:
+            del before[subscription]
+            group[subscription] = None
+
+    def _group_of(self, subscription: Subscription) -> Group:
+        if subscription.throttled:
+            return self._throttled
+        if subscription.slow:
+            return self._slow
+        if subscription.partition.internal:
+            return self._internal
+        return self._large if subscription.large and not self._catch_up else self._others
+
+    def _set_large(self, subscription: Subscription, is_large: bool) -> None:
+        subscription.large = is_large
+        self.regroup(subscription)
+
+    def _update_throttled(self, subscription: Subscription) -> None:
+        """The topic's settings and the ISR can change while a replica catches up."""
+        subscription.throttled = subscription.is_throttled()
+        self.regroup(subscription)
 
     # ---- waiting
 
     def add(self, subscription: Subscription, *, wakes: bool = True) -> None:
         """Queue a subscription that has data to send. With `wakes`, also schedule a send."""
-        if not subscription.queued and not subscription.reading and subscription.active:
-            subscription.queued = True
-            if self._catch_up and self._update_throttled(subscription):
-                self._throttled.append(subscription)
-            elif subscription.slow:
-                self._slow.append(subscription)
-            elif subscription.partition.internal:
-                self._internal.append(subscription)
-            elif subscription.large and not self._catch_up:
-                self._large.append(subscription)
-            else:
-                self._others.append(subscription)
-            if wakes:
-                self._wake()
-
-    def appended(self, subscription: Subscription, size: int) -> None:
-        ends_wait = self._gathering.appended(size)
-        subscription.gathered_bytes += size
-        if not subscription.queued:
-            subscription.large |= size >= LARGE_BYTES
-            self.add_or_gather(subscription)
-        if ends_wait and (self._others or self._internal or self._slow):
+        if subscription in subscription.group or subscription.reading or not subscription.active:
+            return
+        if self._catch_up:
+            self._update_throttled(subscription)
+        subscription.group[subscription] = None
+        if wakes:
             self._wake()
 
-    def add_or_gather(self, subscription: Subscription) -> None:
-        """Queue a subscription for sending, or hold its data back to send more in one frame.
+    def appended(self, subscription: Subscription, size: int) -> None:
+        """The leader has written `size` more bytes of the subscription's partition."""
+        self._gathered_bytes += size
+        subscription.gathered_bytes += size
+        if self._gathered_bytes >= GATHER_BYTES:
+            if size >= LARGE_BYTES and subscription not in subscription.group:
+                self._set_large(subscription, True)
+            if any(self._small_groups):
+                self._wake()
+        if not (subscription.gather_until_ms and self.defers(subscription)):
+            self.add(subscription)
+
+    def defers(self, subscription: Subscription) -> bool:
+        """Hold a subscription's data back to send more in one frame, or return False.
 
         Data is held only if no acks=all producer waits for it, and less than UNAWAITED_BYTES have
         collected. The wait ends at the latest about ARRIVAL_MS_MAX after the partition's previous
@@ -223,114 +188,100 @@ class SendQueue:
         """
         if (
             subscription.partition.feed.awaited_end_offset > subscription.position
+            or subscription in subscription.group
             or subscription.gathered_bytes >= UNAWAITED_BYTES
             or self._clock.now_ms() >= subscription.gather_until_ms
         ):
-            self.add(subscription)
-        else:
-            self._deferred[subscription] = None
-            if not self.is_gathering:
-                self._wake()  # so that service.py starts its timer
+            return False
+        self._deferred[subscription] = None
+        self._wake_later()
+        return True
 
     def wake_if_waiting(self) -> None:
-        if (
-            self._others
-            or self._internal
-            or self._large
-            or self._slow
-            or self._throttled
-            or self._deferred
-        ):
+        if any(self.waiting):
             self._wake()
 
-    def clear(self) -> None:
-        self._internal.clear()
-        self._others.clear()
-        self._slow.clear()
-        self._large.clear()
-        self._throttled.clear()
-        self._deferred.clear()
+    def forget(self, subscription: Subscription) -> None:
+        """Remove an ended subscription, and stop counting its bytes as in flight."""
+        subscription.group.pop(subscription, None)
+        self._deferred.pop(subscription, None)
+        subscription.group.in_flight.bytes -= subscription.in_flight_bytes
+        subscription.in_flight_bytes = 0
+        subscription.in_flight.clear()
 
     # ---- sending
 
-    def send(self, parts: list[Buffer], bytes_max: int, send: Send) -> int:
-        """Fill the message `parts` from the queued subscriptions, and return the bytes of batches
-        added. The total can exceed `bytes_max` by one batch.
-
-        The callback `send` adds one subscription's batches to the message.
-        """
+    def fill_message(self, bytes_max: int, now_ms: int) -> None:
+        """Let the queued subscriptions send. The total can exceed `bytes_max` by one batch."""
         if self._deferred:
-            now_ms = self._clock.now_ms()
-            for due in [*takewhile(lambda one: one.gather_until_ms <= now_ms, self._deferred)]:
-                del self._deferred[due]
-                self.add(due, wakes=False)
-        self.is_gathering = bool(self._deferred)
-        if not (self._others or self._internal or self._large or self._slow or self._throttled):
-            return 0
-        now_ms = self._clock.now_ms()
+            self._end_waits(now_ms)
         size = 0
-        waits = not self._catch_up and self._gathering.waits(now_ms)
-        self.is_gathering |= waits and bool(self._others or self._internal or self._slow)
-        if not waits:
-            for queue in (self._internal, self._others, self._slow):
-                if queue:
-                    left = bytes_max - size
-                    size += self._take_turns(queue, self._credit_bytes, parts, left, send)
+        if not (self._awaited and self._awaited.in_flight_bytes and self._lingers(now_ms)):
+            for group in filter(None, self._small_groups):
+                size += self._take_turns(group, self._credit_bytes, bytes_max - size)
+        if any(self.waiting):
+            self._fill_rest(size, bytes_max, now_ms)
+        elif size:
+            self._gathered_bytes = 0
+
+    def _end_waits(self, now_ms: int) -> None:
+        for due in [*takewhile(lambda one: one.gather_until_ms <= now_ms, self._deferred)]:
+            del self._deferred[due]
+            self.add(due, wakes=False)
+        if self._deferred:
+            self._wake_later()
+
+    def _lingers(self, now_ms: int) -> bool:
+        """Whether small batches go on waiting for the acknowledgement of the last message."""
+        is_due = self._gathered_bytes >= GATHER_BYTES or now_ms - self._sent_ms >= ARRIVAL_MS_MAX
+        if is_due or self._catch_up:
+            return False
+        if any(self._small_groups):
+            self._wake_later()
+        return True
+
+    def _take_turns(self, group: Group, credit_bytes: int, bytes_max: int) -> int:
+        """Each queued subscription of the group sends at most one frame."""
+        size = 0
+        for _ in range(len(group)):
+            used = group.in_flight.bytes + self._throttled.in_flight.bytes
+            if not group or size >= bytes_max or (used and used >= credit_bytes):
+                break
+            subscription, _ = group.popitem(last=False)
+            size += self._send(subscription, bytes_max - size)
+        return size
+
+    def _fill_rest(self, size: int, bytes_max: int, now_ms: int) -> None:
+        """Continue a message that has `size` bytes of small frames, and plan the next one."""
+        is_cut_short = size > 0 and any(self._small_groups)
         if self._large and not size:  # separately, so that large frames delay no small ones
             credit = self._credit_bytes
             if now_ms < self._shared_until_ms:
                 credit = min(credit, SHARED_BYTES_PER_MS * max(self._round_trip_ms, 1))
-            size = self._take_turns(self._large, credit, parts, min(bytes_max, credit), send)
+            size = self._take_turns(self._large, credit, min(bytes_max, credit))
         if self._throttled and size < bytes_max:
-            size += self._send_throttled(parts, bytes_max - size, send)
-        return size
+            size += self._send_throttled(bytes_max - size, now_ms)
+        if size:
+            # What has not fitted into this message does not linger.
+            self._gathered_bytes = GATHER_BYTES if is_cut_short or self._large else 0
+            self.wake_if_waiting()
 
-    def _take_turns(
-        self,
-        queue: deque[Subscription],
-        credit_bytes: int,
-        parts: list[Buffer],
-        bytes_max: int,
-        send: Send,
-    ) -> int:
-        size = 0
-        for _ in range(len(queue)):
-            used = self.slow_in_flight_bytes
-            if queue is not self._slow:
-                used = self.in_flight_bytes - used
-            if size >= bytes_max or (used and used >= credit_bytes):
-                break
-            subscription = queue.popleft()
-            subscription.queued = False
-            if subscription.active:
-                size += send(parts, subscription, bytes_max - size)
-        return size
-
-    def _send_throttled(self, parts: list[Buffer], bytes_max: int, send: Send) -> int:
+    def _send_throttled(self, bytes_max: int, now_ms: int) -> int:
         """Send to throttled replicas, as far as the throttle rate and flow control allow."""
-        queue = self._throttled
-        now_ms = self._clock.now_ms()
-        credit = self._throttled_credit_bytes
+        group, credit = self._throttled, self._throttled_credit_bytes
         size = 0
-        for _ in range(len(queue)):
-            held = self.throttled_in_flight_bytes
-            if size >= bytes_max or (held and held >= credit):
+        for _ in range(len(group)):
+            held = group.in_flight.bytes
+            if not group or size >= bytes_max or (held and held >= credit):
                 break
-            subscription = queue.popleft()
-            if not subscription.active:
-                continue
+            subscription, _ = group.popitem(last=False)
             if self._must_wait(now_ms) and subscription.is_throttled_here():
-                queue.append(subscription)
-                continue
-            subscription.queued = False
-            if not self._update_throttled(subscription):
-                self.add(subscription)  # not throttled any more: change queues
-                continue
-            size += send(parts, subscription, min(bytes_max - size, credit - held))
+                group[subscription] = None
+            elif subscription.is_throttled():
+                size += self._send(subscription, min(bytes_max - size, credit - held))
+            else:
+                self.add(subscription)  # to another group
         return size
-
-    def message_sent(self, now_ms: int) -> None:
-        self._gathering.sent(now_ms)
 
     def _must_wait(self, now_ms: int) -> bool:
         return self._throttle is not None and self._throttle.wait_ms(now_ms) > 0
@@ -345,70 +296,40 @@ class SendQueue:
 
     # ---- bytes in flight
 
-    def sent(self, subscription: Subscription, size: int, *, is_all: bool) -> None:
-        """Count a frame as in flight. `is_all` means that its data ends at the leader's log end."""
-        now_ms = self._clock.now_ms()
+    def sent(self, subscription: Subscription, size: int, now_ms: int) -> None:
+        """Count a frame that ends at the subscription's position as in flight."""
+        if checked.is_on:
+            checked.compare(subscription, id(subscription.group), id(self._group_of(subscription)))
         subscription.in_flight.append((subscription.position, size, now_ms))
-        subscription.gathered_bytes = 0
-        may_gather = is_all and not self._catch_up
-        subscription.gather_until_ms = now_ms + ARRIVAL_MS_MAX if may_gather else 0
-        if self._deferred:
-            self._deferred.pop(subscription, None)
-        if size < LARGE_BYTES and not subscription.large:
-            self._shared_until_ms = now_ms + SHARED_MS
-        subscription.large = size >= LARGE_BYTES
         subscription.in_flight_bytes += size
-        self.in_flight_bytes += size
-        if subscription.slow:
-            self.slow_in_flight_bytes += size
-        if subscription.throttled:
-            self.throttled_in_flight_bytes += size
+        subscription.group.in_flight.bytes += size
+        subscription.gathered_bytes = 0
+        subscription.gather_until_ms = now_ms + ARRIVAL_MS_MAX
+        self._deferred.pop(subscription, None)
+        self._sent_ms = now_ms
+        if size >= LARGE_BYTES or subscription.large:
+            self._set_large(subscription, size >= LARGE_BYTES)
+        else:
+            self._shared_until_ms = now_ms + SHARED_MS
+        # Do not linger for an acknowledgement that an fsync, a slow disk or a large frame delays.
+        if not (subscription.partition.durable or subscription.slow or subscription.large):
+            self._awaited = subscription
+        if subscription.partition.throttled is not NOT_THROTTLED:
+            self._count_for_throttle(subscription, size, now_ms)
+
+    def _count_for_throttle(self, subscription: Subscription, size: int, now_ms: int) -> None:
         if self._throttle is not None and subscription.is_throttled_here():
             self._throttle.take(size, now_ms)
-        self._gathering.add(subscription, is_all=is_all)
 
-    def acknowledged(self, subscription: Subscription, log_end_offset: int) -> None:
+    def acknowledged(self, subscription: Subscription, log_end_offset: int, now_ms: int) -> None:
         """Stop counting frames below `log_end_offset` as in flight, and measure the round trip."""
-        in_flight = subscription.in_flight
-        freed = taken_ms = 0
-        while in_flight and in_flight[0][0] <= log_end_offset:
-            _, size, sent_ms = in_flight.popleft()
+        freed = 0
+        while subscription.in_flight and subscription.in_flight[0][0] <= log_end_offset:
+            _, size, sent_ms = subscription.in_flight.popleft()
             freed += size
-        if freed and (freed >= QUIET_BYTES or self._round_trip_ms > 1):
-            taken_ms = self._clock.now_ms() - sent_ms
-            self._round_trip_ms = min(self._round_trip_ms, taken_ms)
-        if freed < QUIET_BYTES or taken_ms < self._round_trip_ms + LATE_MS:
+        subscription.in_flight_bytes -= freed
+        subscription.group.in_flight.bytes -= freed
+        if freed and now_ms - sent_ms < self._round_trip_ms:
+            self._round_trip_ms = now_ms - sent_ms
+        if freed < QUIET_BYTES or now_ms - sent_ms < self._round_trip_ms + LATE_MS:
             subscription.gather_until_ms = 0
-        self._free(subscription, freed)
-
-    def forget(self, subscription: Subscription) -> None:
-        """Stop counting an ended subscription's bytes as in flight."""
-        self._free(subscription, subscription.in_flight_bytes)
-        subscription.in_flight.clear()
-
-    def speed_changed(self, subscription: Subscription) -> None:
-        """Handle a follower's disk becoming slow or recovering. Replicas on slow disks have their
-        own limit on unacknowledged bytes, so the subscription's bytes move to the other count."""
-        held = subscription.in_flight_bytes
-        self.slow_in_flight_bytes += held if subscription.slow else -held
-        if subscription.queued and not subscription.slow and subscription in self._slow:
-            self._slow.remove(subscription)
-            self._others.append(subscription)
-        self.wake_if_waiting()
-
-    def _free(self, subscription: Subscription, size: int) -> None:
-        subscription.in_flight_bytes -= size
-        self.in_flight_bytes -= size
-        if subscription.slow:
-            self.slow_in_flight_bytes -= size
-        if subscription.throttled:
-            self.throttled_in_flight_bytes -= size
-
-    def _update_throttled(self, subscription: Subscription) -> bool:
-        """Refresh and return `subscription.throttled`, since the topic's settings can change."""
-        throttled = subscription.is_throttled()
-        if throttled is not subscription.throttled:
-            subscription.throttled = throttled
-            held = subscription.in_flight_bytes
-            self.throttled_in_flight_bytes += held if throttled else -held
-        return throttled

@@ -19,7 +19,6 @@ import grpc
 import grpc.aio
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 
-from broker.common.internal.messages import Message
 from broker.common.internal.server import CallContext, GrpcServer
 from broker.common.internal.stream import StreamClosed
 from broker.generated.replication_pb2 import (
@@ -33,7 +32,6 @@ from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.leader.send_queue import ARRIVAL_MS_MAX
 from broker.replication.replica import Replica
 from broker.replication.settings import ReplicationSettings
-from broker.replication.stream.frames import Buffer
 from broker.replication.stream.sender import Sender, next_tick
 from broker.replication.stream.transport import (
     METHOD,
@@ -50,7 +48,6 @@ from ottla.core.identifiers import Uuid
 logger = logging.getLogger(__name__)
 
 HELLO_BYTES_MAX = 1_024
-_CLOSED = "it was silent, or a newer stream took its place"
 
 
 class Refused(Exception):
@@ -88,8 +85,15 @@ class ReplicationService:
 
     def take_heard(self) -> set[int]:
         """Return the followers that sent a message on their in-sync stream since the last call."""
+        for session in self._sessions.values():
+            self._note_heard(session)
         heard, self._heard = self._heard, set()
         return heard
+
+    def _note_heard(self, session: LeaderSession) -> None:
+        if session.is_heard and not session.catch_up:
+            self._heard.add(session.follower_id)
+        session.is_heard = False
 
     def close_stream(self, follower_id: int) -> bool:
         """End the follower's in-sync stream. Returns whether it had one."""
@@ -123,13 +127,14 @@ class ReplicationService:
         """Serve one stream until it ends. A failed handshake raises Refused or StreamClosed."""
         hello = await self._handshake(stream, caller)
         settings = self._settings
-        sender = Sender(stream)
+        sender, is_closed = Sender(stream), asyncio.Event()
         session = LeaderSession(
             hello.follower_id,
             find=self._find,
             clock=self._clock,
             wake=sender.wake,
-            flush=sender.flush,
+            wake_later=partial(sender.wake_within, ARRIVAL_MS_MAX),
+            on_closed=is_closed.set,
             credit_bytes=hello.credit_bytes,
             partition_credit_bytes=hello.partition_credit_bytes,
             message_bytes=settings.message_bytes,
@@ -147,21 +152,18 @@ class ReplicationService:
         )
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._send(session, sender))
+                group.create_task(sender.run(session.next_message))
+                group.create_task(_end_when(is_closed))
                 group.create_task(self._tick(session))
-                await stream.read_each(partial(self._receive, session))
+                await stream.read_each(session.receive)
         except* StreamClosed as closed:
             logger.info("the stream of broker %d ended: %s", hello.follower_id, _first(closed))
         except* DecodeError as broken:
             logger.warning("closing broker %d's stream: %s", hello.follower_id, _first(broken))
         finally:
             session.close()
+            self._note_heard(session)
             self._leave_place(hello, session)
-
-    def _receive(self, session: LeaderSession, message: Message) -> None:
-        session.receive(message)
-        if not (session.catch_up or session.closed):
-            self._heard.add(session.follower_id)
 
     def _take_place(self, hello: StreamHello, session: LeaderSession) -> None:
         """Register a session, and close the follower's previous session of the same stream kind.
@@ -226,30 +228,15 @@ class ReplicationService:
         await stream.write(welcome.SerializeToString())
         return hello
 
-    async def _send(self, session: LeaderSession, sender: Sender) -> None:
-        loop, timer_due = asyncio.get_running_loop(), 0.0
-
-        def next_message() -> list[Buffer] | None:
-            nonlocal timer_due
-            if (parts := session.next_message()) is not None:
-                return parts
-            if session.closed:
-                raise StreamClosed(_CLOSED)
-            # Set a new timer once half of the previous one has elapsed, since timers can fire
-            # early.
-            if session.is_gathering and loop.time() >= timer_due:
-                timer_due = loop.time() + ARRIVAL_MS_MAX / 2000
-                loop.call_later(ARRIVAL_MS_MAX / 1000, sender.wake)
-            return None
-
-        await sender.run(next_message)
-
     async def _tick(self, session: LeaderSession) -> None:
         while True:
             await next_tick(self._settings.heartbeat_ms)
-            if session.closed:  # `_send` can wait forever for a peer that reads nothing
-                raise StreamClosed(_CLOSED)
             session.on_tick(self._clock.now_ms())
+
+
+async def _end_when(is_closed: asyncio.Event) -> None:
+    await is_closed.wait()
+    raise StreamClosed("it was silent, or a newer stream took its place")
 
 
 def _first(group: BaseExceptionGroup[BaseException]) -> BaseException:

@@ -6,14 +6,15 @@ behind or throttled, and the *in-sync stream* carries all others.
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable
-from typing import TYPE_CHECKING, NoReturn, Protocol
+from collections import OrderedDict, deque
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, NoReturn
 
 from broker.replication.compaction import Report, is_outdated
+from broker.replication.feed import Batches, Stream
 from broker.replication.replica import Replica
 from broker.replication.state.disk_delay import SLOW_MS, DiskDelay
-from broker.replication.stream.frames import Buffer, Subscribe
+from broker.replication.stream.frames import Subscribe
 from broker.replication.stream.truncation import (
     SET_ASIDE,
     Diverging,
@@ -42,18 +43,22 @@ delays no commits. After it has caught up and returned to the in-sync stream, it
 it lags by more than NEAR_BYTES."""
 
 
-class SubscriptionStream(Protocol):
-    """The part of LeaderSession that a subscription uses."""
+@dataclass(slots=True)
+class InFlight:
+    """Sent and unacknowledged bytes that share one limit."""
 
-    @property
-    def catch_up(self) -> bool: ...
-    @property
-    def flush(self) -> Callable[[], None]: ...
-    def appended(self, subscription: Subscription, size: int) -> None: ...
-    def mark_state(self, subscription: Subscription) -> None: ...
-    def send_limits(self, subscription: Subscription, limits: Limits) -> None: ...
-    def cancel(self, subscription: Subscription, code: ErrorCode) -> None: ...
-    def drop(self, subscription: Subscription) -> None: ...
+    bytes: int = 0
+
+
+class Group(OrderedDict["Subscription", None]):
+    """The subscriptions of one priority that wait to send, in order (send_queue.py)."""
+
+    def __init__(self, in_flight: InFlight) -> None:
+        super().__init__()
+        self.in_flight = in_flight
+
+
+_NO_GROUP = Group(InFlight())
 
 
 class Subscription:
@@ -61,9 +66,7 @@ class Subscription:
 
     Nothing is sent until `admit` has verified that the follower's log is a prefix of the leader's.
     The subscription then reads the batches to send, and chooses the stream for them
-    (tests/SAFETY.md, rule 11). LeaderSession decides when they are sent. The subscription passes
-    the follower's acknowledgements to PartitionMachine, which maintains the ISR and the high
-    watermark.
+    (tests/SAFETY.md, rule 11). LeaderSession decides when they are sent.
 
     `position` is the next offset to send. Methods that use the log can raise KAFKA_STORAGE_ERROR.
     """
@@ -74,6 +77,8 @@ class Subscription:
         "follower_id",
         "gather_until_ms",
         "gathered_bytes",
+        "group",
+        "has_readers",
         "in_flight",
         "in_flight_bytes",
         "large",
@@ -82,7 +87,6 @@ class Subscription:
         "number",
         "partition",
         "position",
-        "queued",
         "read",
         "reading",
         "removed",
@@ -93,7 +97,7 @@ class Subscription:
 
     def __init__(
         self,
-        session: SubscriptionStream,
+        session: Stream,
         number: int,
         partition: Replica,
         follower_id: int,
@@ -112,7 +116,9 @@ class Subscription:
         """Bytes appended to the leader's log since the last frame was sent."""
         self.gather_until_ms = 0
         """Data may be held back for batching until this time, unless an acks=all producer waits."""
-        self.queued = False
+        self.group = _NO_GROUP
+        self.has_readers = False
+        """Whether consumers read from the follower, and so wait for each new high watermark."""
         self.large = False
         """Whether the last frame, or an append since then, had at least 128 KiB (LARGE_BYTES in
         send_queue.py). If so, other partitions send first."""
@@ -214,28 +220,15 @@ class Subscription:
         partition = self.partition
         if partition.feed.remove(self):
             partition.machine.on_unsubscribed(self.follower_id)
+            partition.check_soon()
 
     # ---- from the follower
-
-    def progressed(self, log_end_offset: int) -> None:
-        """Pass the follower's acknowledged offset to the partition's state machine.
-
-        Offsets on the catch-up stream are ignored. Otherwise the follower could join the ISR there,
-        and acks=all producers would wait for a stream that carries backlogs and throttled data.
-        """
-        if self.catch_up:
-            return
-        partition = self.partition
-        partition.run(
-            partition.machine.on_progress(
-                self.follower_id, log_end_offset, partition.host.clock.now_ms()
-            )
-        )
 
     def disk_reported(self, delay: DiskDelay) -> None:
         self.slow = delay.now_ms >= SLOW_MS
         self.partition.machine.on_disk_delay(self.follower_id, delay)
         if self.slow:
+            self.partition.check_soon()
             self.partition.host.watch_disks(self.partition)
 
     def log_start_saved(self, log_start_offset: int) -> None:
@@ -250,39 +243,13 @@ class Subscription:
                 partition.machine.on_cannot_append(self.follower_id, partition.host.clock.now_ms())
             )
 
-    # ---- from the feed (Subscriber)
-
-    def appended(self, size: int) -> None:
-        self.session.appended(self, size)
-
-    def flush(self) -> None:
-        self.session.flush()
-
-    def state_changed(self) -> None:
-        self.session.mark_state(self)
-
-    def send_limits(self, limits: Limits) -> None:
-        if limits != self.limits:
-            self.limits = limits
-            self.session.send_limits(self, limits)
-
-    def cancel(self, code: ErrorCode) -> None:
-        self.session.cancel(self, code)
-
-    def drop(self) -> None:
-        self.session.drop(self)
-
     # ---- reading
 
-    def find_kept(self, bytes_max: int) -> tuple[list[Buffer], int] | None:
-        """Return the next batches and their end offset from memory, as a fast path for ISR members.
-        If the result is None, the caller must use `find`."""
-        partition = self.partition
-        if self.catch_up or self.follower_id not in partition.machine.maximal_isr:
-            return None
-        return partition.feed.tail.read(self.position, bytes_max)
+    @property
+    def is_behind(self) -> bool:
+        return self.position < self.partition.machine.log_end_offset
 
-    def find(self, bytes_max: int) -> tuple[list[Buffer], int] | LogSlice | None:
+    def find(self, bytes_max: int) -> Batches | LogSlice | None:
         """Return (batches, their end offset), starting at `position`, or None at the log end.
 
         Batches on disk are returned as a LogSlice, which checks them for damage when it is read.
@@ -354,7 +321,7 @@ class Subscription:
             return False
         return throttled.sends(partition.machine.node_id)
 
-    def belongs_elsewhere(self, found: tuple[list[Buffer], int] | LogSlice | None) -> bool:
+    def belongs_elsewhere(self, found: Batches | LogSlice | None) -> bool:
         """Whether the follower should switch streams, given the result of `find` (SAFETY rule 11).
 
         An ISR member stays on the in-sync stream, because acks=all waits for it. For any other
@@ -396,9 +363,7 @@ class Subscription:
     def _is_in_sync(self) -> bool:
         return self.follower_id in self.partition.machine.maximal_isr
 
-    def _lags_by_more(
-        self, bytes_max: int, found: tuple[list[Buffer], int] | LogSlice | None = None
-    ) -> bool:
+    def _lags_by_more(self, bytes_max: int, found: Batches | LogSlice | None = None) -> bool:
         """Whether more than `bytes_max` remain to be sent. Can raise OFFSET_OUT_OF_RANGE."""
         log = self.partition.usable_log
         if found is None or isinstance(found, tuple):

@@ -47,14 +47,10 @@ class OffsetWaiters:
 
     def release(self, watermark: int) -> tuple[int, ...]:
         """Remove and return the waiters at or below `watermark`, lowest first."""
-        heap = self._heap
-        if not heap or heap[0][0] > watermark:
-            return ()
         released = []
-        while heap and heap[0][0] <= watermark:
-            waiter = heapq.heappop(heap)[1]
-            if waiter in self._waiting:
-                self._waiting.discard(waiter)
+        while self._heap and self._heap[0][0] <= watermark:
+            if (waiter := heapq.heappop(self._heap)[1]) in self._waiting:
+                self._waiting.remove(waiter)
                 released.append(waiter)
         return tuple(released)
 

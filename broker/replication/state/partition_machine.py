@@ -38,12 +38,14 @@ from broker.replication.state.isr import (
 )
 from broker.replication.state.isr_change import IsrFacts, decide_isr_change, is_too_slow
 from broker.replication.state.progress import BrokerView, FollowerProgress, PartitionView
+from ottla.core import checked
 from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, ProtocolError
 
 REFUSAL_PAUSE_MS = 500
 """After the controller refuses an ISR change, the leader proposes no other for this long, so that
 newer broker metadata can arrive."""
+_UNKNOWN = FollowerProgress()
 
 
 class Role(Enum):
@@ -67,6 +69,7 @@ class PartitionMachine:
     __slots__ = (
         "_adding",
         "_brokers",
+        "_counted",
         "_full_replicas",
         "_own_disk",
         "_quiet_until_ms",
@@ -75,6 +78,7 @@ class PartitionMachine:
         "_waiters",
         "_write_waiters",
         "counted_end",
+        "enough_replicas",
         "epoch_start_offset",
         "followers",
         "high_watermark",
@@ -115,7 +119,6 @@ class PartitionMachine:
         self._adding = 0
         self._full_replicas: tuple[int, ...] = ()
         self.isr_state: IsrState = CommittedIsr(())
-        self.maximal_isr: frozenset[int] = frozenset()
         self.min_insync_replicas = min_insync_replicas
         self.replica_lag_ms_max = replica_lag_ms_max
         self.high_watermark = high_watermark
@@ -132,6 +135,28 @@ class PartitionMachine:
         self._quiet_until_ms: int | None = None
         self._own_disk = NO_DELAY
         self._slow_since_ms: dict[int, int] | None = None
+        self._resolve()
+
+    # ---- what each record needs, resolved when the ISR, the followers or the settings change
+
+    def _resolve(self) -> None:
+        self.maximal_isr, self.enough_replicas, self._counted = self._compute()
+
+    def _compute(self) -> tuple[frozenset[int], bool, tuple[FollowerProgress, ...]]:
+        """Return the maximal ISR, whether the committed ISR is large enough, and the followers for
+        which the high watermark waits.
+
+        The ISR needs min(min.insync.replicas, replication factor) members. The factor excludes
+        replicas that a reassignment is adding. The controller counts the same way (SAFETY rule 6).
+        """
+        maximal = self.isr_state.maximal
+        required = min(self.min_insync_replicas, len(self.replicas) - self._adding)
+        counted = (self.followers.get(one, _UNKNOWN) for one in sorted(maximal - {self.node_id}))
+        return maximal, len(self.isr_state.members) >= required, tuple(counted)
+
+    def check_resolved(self) -> None:
+        kept = self.maximal_isr, self.enough_replicas, self._counted
+        checked.compare("the ISR", kept, self._compute())
 
     # ---- state
 
@@ -145,14 +170,15 @@ class PartitionMachine:
         return self.isr_state.members
 
     @property
-    def enough_replicas(self) -> bool:
-        """Whether the committed ISR has min(min.insync.replicas, replication factor) members.
-
-        The replication factor excludes replicas that a reassignment is adding. The controller
-        counts the same way (SAFETY rule 6).
-        """
-        in_sync = len(self.isr_state.members)
-        return in_sync >= self.min_insync_replicas or in_sync >= len(self.replicas) - self._adding
+    def is_settled(self) -> bool:
+        """Whether time alone changes nothing, so that `on_tick` is needless until another input."""
+        if self.role is not Role.LEADER:
+            return True
+        for follower in self.followers.values():
+            if follower.mark or follower.log_end_offset is None or follower.disk.now_ms >= SLOW_MS:
+                return False
+        is_complete = len(self.followers) < len(self.isr_state.members)
+        return is_complete and self._own_disk.now_ms < SLOW_MS and not self._slow_since_ms
 
     @property
     def is_adding_replicas(self) -> bool:
@@ -218,7 +244,7 @@ class PartitionMachine:
             self._fail_all(effects, ErrorCode.NOT_LEADER_OR_FOLLOWER)
             self.log_end_offset = log_end_offset
             self.counted_end = log_end_offset if counted_end is None else counted_end
-            self.followers.clear()
+            self._forget_followers()
             self._quiet_until_ms = self._slow_since_ms = None
             if view.leader_id == self.node_id and not self.is_suspended:
                 self.role = Role.LEADER
@@ -242,7 +268,7 @@ class PartitionMachine:
         effects: list[Effect] = []
         self._fail_all(effects, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         self.role = Role.FOLLOWER
-        self.followers.clear()
+        self._forget_followers()
         return [*effects, BecameFollower(self.leader_epoch, None)]
 
     def on_resumed(
@@ -275,6 +301,7 @@ class PartitionMachine:
 
     def on_min_insync_replicas(self, value: int, now_ms: int) -> Sequence[Effect]:
         self.min_insync_replicas = value
+        self._resolve()
         return self.on_brokers(self._brokers, now_ms)
 
     def on_offline(self, code: ErrorCode = ErrorCode.KAFKA_STORAGE_ERROR) -> Sequence[Effect]:
@@ -283,7 +310,7 @@ class PartitionMachine:
         effects: list[Effect] = []
         self._fail_all(effects, code)
         self.role = Role.OFFLINE
-        self.followers.clear()
+        self._forget_followers()
         self._set_isr(CommittedIsr(self.isr_state.members))
         return effects
 
@@ -304,10 +331,7 @@ class PartitionMachine:
                 follower.leader_appended(log_end_offset, now_ms)
             if released := self._write_waiters.release(log_end_offset):
                 effects.append(WaitersReleased(released))
-        was_ahead = self.counted_end > self.high_watermark
         self.counted_end = counted_end
-        if was_ahead and len(self.followers) < len(self.maximal_isr):
-            return effects  # the high watermark is waiting for a follower, not for the leader
         self._maybe_advance(effects, now_ms)
         return effects
 
@@ -570,7 +594,11 @@ class PartitionMachine:
 
     def _set_isr(self, state: IsrState) -> None:
         self.isr_state = state
-        self.maximal_isr = state.maximal
+        self._resolve()
+
+    def _forget_followers(self) -> None:
+        self.followers.clear()
+        self._resolve()
 
     def _sync_followers(self, now_ms: int) -> None:
         wanted = {*self.replicas, *self.isr_state.members} - {self.node_id}
@@ -583,6 +611,7 @@ class PartitionMachine:
             self.followers[replica] = FollowerProgress(
                 last_caught_up_ms=now_ms if in_sync else None
             )
+        self._resolve()
 
     def _after_isr_change(self, effects: list[Effect], now_ms: int) -> None:
         if not self.enough_replicas:
@@ -609,22 +638,16 @@ class PartitionMachine:
     def _maybe_advance(self, effects: list[Effect], now_ms: int) -> None:
         """Advance the high watermark to the lowest log end offset in the maximal ISR."""
         lowest = self.counted_end
-        if lowest <= self.high_watermark:
-            return
-        for replica in self.maximal_isr:
-            if replica == self.node_id:
-                continue
-            follower = self.followers.get(replica)
-            end = None if follower is None else follower.log_end_offset
-            if end is None or end <= self.high_watermark:
+        for follower in self._counted:
+            if follower.log_end_offset is None or follower.log_end_offset <= self.high_watermark:
                 return
-            lowest = min(lowest, end)
-        if self.role is not Role.LEADER or not self.enough_replicas:
-            return
-        if len(self.followers) >= len(self.maximal_isr):
+            lowest = min(lowest, follower.log_end_offset)
+        if checked.is_on:
+            self.check_resolved()
+        if len(self.followers) > len(self._counted):
             lowest = min(lowest, self._end_of_joining(now_ms))
-            if lowest <= self.high_watermark:
-                return
+        if lowest <= self.high_watermark or not (self.role is Role.LEADER and self.enough_replicas):
+            return
         self.high_watermark = lowest
         effects.append(HighWatermarkMoved(lowest))
         if released := self._waiters.release(lowest):

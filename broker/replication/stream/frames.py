@@ -26,6 +26,7 @@ CANNOT_APPEND = int(replication_pb2.CANNOT_APPEND)
 LOG_START = int(replication_pb2.LOG_START)
 DISK_DELAY = int(replication_pb2.DISK_DELAY)
 COMPACTED = int(replication_pb2.COMPACTED)
+READERS = int(replication_pb2.READERS)
 SUBSCRIBED = int(replication_pb2.SUBSCRIBED)
 DIVERGING = int(replication_pb2.DIVERGING)
 RESET = int(replication_pb2.RESET)
@@ -48,6 +49,7 @@ CODE_BODY = Layout("h")
 SUBSCRIBED_BODY = Layout("Iqq", optional="qq??")
 """The subscription's number, the fields of STATE, and LeaderLog (compaction.py)."""
 COMPACTED_BODY = Layout("qq")
+READERS_BODY = Layout("?")
 LIMITS_BODY = Layout("qqqq")
 DIVERGING_BODY = Layout("iq")
 STATE_BODY = Layout("qq")
@@ -61,6 +63,7 @@ batches."""
 
 _FIELDS_SIZE = struct.Struct(">H")
 _ACKNOWLEDGEMENT = struct.Struct(HEADER.format + OFFSET_BODY.format)
+_STATE = struct.Struct(HEADER.format + STATE_BODY.format)
 _DATA_HEADER = struct.Struct(HEADER.format + DATA_PREFIX.format[1:])
 _NO_EPOCH = -1
 """Sent as the leader epoch of a follower's last record if its log is empty."""
@@ -163,6 +166,10 @@ def acknowledgement(subscription: int, log_end: int) -> bytes:
     return _ACKNOWLEDGEMENT.pack(ACKNOWLEDGE, subscription, OFFSET_BODY.size, log_end)
 
 
+def state(subscription: int, high_watermark: int, deleted_below: int) -> bytes:
+    return _STATE.pack(STATE, subscription, STATE_BODY.size, high_watermark, deleted_below)
+
+
 def iter_frames(message: Buffer) -> Iterator[tuple[int, int, memoryview]]:
     """Yield (kind, number, body) for each frame. Bodies are views into `message`.
 
@@ -171,17 +178,14 @@ def iter_frames(message: Buffer) -> Iterator[tuple[int, int, memoryview]]:
 
     Raises DecodeError if a header or a body is incomplete.
     """
-    view = memoryview(message)
-    size = len(view)
-    position = 0
-    while position < size:
-        start = position + HEADER.size
-        if start > size:
-            raise DecodeError(f"a torn frame header at byte {position} of {size}")
-        kind, number, body_size = HEADER.unpack_from(view, position)
-        position = start + body_size
-        if position > size:
-            raise DecodeError(
-                f"a frame of kind {kind} claims {body_size} bytes; {size - start} are left"
-            )
-        yield kind, number, view[start:position]
+    rest = memoryview(message)
+    while len(rest) >= HEADER.size:
+        kind, number, size = HEADER.unpack_from(rest)
+        if (end := HEADER.size + size) > len(rest):
+            left = len(rest) - HEADER.size
+            raise DecodeError(f"a frame of kind {kind} claims {size} bytes; {left} are left")
+        yield kind, number, rest[HEADER.size : end]
+        rest = rest[end:]
+    if rest:
+        position = len(message) - len(rest)
+        raise DecodeError(f"a torn frame header at byte {position} of {len(message)}")

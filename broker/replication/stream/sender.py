@@ -18,53 +18,57 @@ _EARLY_MS = 2
 class Sender:
     """Writes the messages of a LeaderSession or FollowerSession to its stream, in order.
 
-    `flush` writes directly, since waking a task costs more than a small write. If the write would
-    block, the `run` task completes the write, and no new message is built until then.
+    A session calls `wake` whenever it has something to send. That includes the rest that did not
+    fit into the message which it is just building.
+
+    The sender writes in a callback, since waking a task costs more than a small write. If the write
+    would block, the `run` task completes the write, and no new message is built until then.
     """
 
-    __slots__ = ("_is_due", "_loop", "_next_message", "_stream", "_unsent")
+    __slots__ = ("_is_due", "_loop", "_next_message", "_stream", "_timer", "_unsent")
 
     def __init__(self, stream: ReplicaStream) -> None:
         self._next_message: NextMessage = lambda: None
         self._stream = stream
         self._loop = asyncio.get_running_loop()
-        self._is_due = False
-        self._unsent: asyncio.Future[Sequence[Buffer]] | None = None
-        """The future through which `flush` hands `run` a message whose write would block. While
-        `run` writes that message, the future is done and `flush` sends nothing."""
+        self._is_due = True  # nothing is scheduled before `run`
+        self._timer: asyncio.TimerHandle | None = None
+        self._unsent: asyncio.Future[Sequence[Buffer]] = self._loop.create_future()
+        """The future through which `_flush` hands `run` a message whose write would block. While
+        `run` writes that message, the future is done and `_flush` sends nothing."""
 
     def wake(self) -> None:
-        """Schedule a send for the end of this event loop turn, so that more data can be batched."""
+        """Send at the end of this turn of the event loop, so that the turn makes one message."""
         if not self._is_due:
             self._is_due = True
-            self._loop.call_soon(self._flush_if_due)
+            self._loop.call_soon(self._flush)
 
-    def _flush_if_due(self) -> None:
-        if self._is_due:
-            self.flush()
+    def wake_within(self, delay_ms: int) -> None:
+        """Call `wake` after `delay_ms`, or earlier if such a call is already planned."""
+        if self._timer is None:
+            self._timer = self._loop.call_later(delay_ms / 1000, self._on_timer)
 
-    def flush(self) -> None:
-        """Send pending messages now. If sending fails, `run` raises the error, not this method."""
-        unsent = self._unsent
-        if unsent is None or unsent.done():
-            return
-        self._is_due = False
+    def _on_timer(self) -> None:
+        self._timer = None
+        self.wake()
+
+    def _flush(self) -> None:
         try:
-            while (parts := self._next_message()) is not None:
-                if not self._stream.try_write(parts):
-                    unsent.set_result(parts)
-                    return
+            while self._is_due and not self._unsent.done():
+                self._is_due = False
+                if (parts := self._next_message()) and not self._stream.try_write(parts):
+                    self._unsent.set_result(parts)
         except Exception as error:
-            unsent.set_exception(error)
+            self._unsent.set_exception(error)
 
     async def run(self, next_message: NextMessage) -> NoReturn:
         """Send what `next_message` returns, until cancelled. Raises StreamClosed, or any error from
         `next_message`."""
         self._next_message = next_message
         while True:
-            self._unsent = self._loop.create_future()
-            self.flush()
+            self._flush()
             await self._stream.write(*await self._unsent)
+            self._unsent = self._loop.create_future()
 
 
 async def next_tick(period_ms: int) -> None:

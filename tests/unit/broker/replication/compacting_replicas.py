@@ -97,7 +97,7 @@ class Replicas:
         session.on_tick(self.hosts[node].clock.now_ms())
         at_leader.on_tick(self.leader.host.clock.now_ms())
         if message := session.next_message():
-            at_leader.receive(message)
+            at_leader.receive(b"".join(message))
         if parts := at_leader.next_message():
             session.receive(b"".join(parts))
         if (change := self.leader.machine.pending_change) and len(change.isr) > len(self.view.isr):

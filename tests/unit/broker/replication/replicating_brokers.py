@@ -37,7 +37,6 @@ class Brokers:
                 elsewhere=print,
                 throttle=Throttle(1 << 60),
             )
-            self.hosts[node].on_follower_wrote = session.note_written
             at_leader = leader_session(self.hosts[1], *self.all[1], follower_id=node, **credit)
             self.streams[node] = (session, at_leader)
             for partition in self.all[node]:
@@ -48,7 +47,7 @@ class Brokers:
         for _ in range(6):
             for session, at_leader in self.streams.values():
                 if (message := session.next_message()) is not None:
-                    at_leader.receive(message)
+                    at_leader.receive(b"".join(message))
                 if (parts := at_leader.next_message()) is not None:
                     session.receive(b"".join(parts))
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from broker.common.internal.stream import StreamClosed
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.compaction import CompactionContext
+from broker.replication.feed import TailBudget
 from broker.replication.interfaces import LeadershipChange
 from broker.replication.leader.cold_reads import Done, SliceReader
 from broker.replication.leader.leader_session import LeaderSession
@@ -17,7 +18,6 @@ from broker.replication.state.isr import IsrChange
 from broker.replication.state.partition_machine import PartitionMachine
 from broker.replication.state.progress import BrokerView, PartitionView
 from broker.replication.stream.transport import ReplicaStream
-from broker.replication.tail import TailBudget
 from broker.replication.throttle import Throttle
 from broker.replication.without_archive import NoRemoteTier
 from controller.rules import rules_of
@@ -86,10 +86,9 @@ class Host:
         self.failed: list[Partition] = []
         self.unproven: list[Partition] = []
         self.sends_placeholders = True
-        self.noted: list[int] = []
         self.delay = DiskDelay()
         self.watched: list[Partition] = []
-        self.on_follower_wrote = lambda partition, has_dropped: None
+        self.due_checks: dict[Partition, None] = {}
 
     @property
     def level(self) -> int:
@@ -101,14 +100,8 @@ class Host:
     def leadership_changed(self, change: LeadershipChange) -> None:
         self.leaderships.append(change)
 
-    def high_watermark_moved(self, partition: Partition) -> None:
-        self.noted.append(partition.high_watermark)
-
     def request_flush(self, partition: Partition) -> None:
         self.flushes.append(partition)
-
-    def follower_wrote(self, partition: Partition, has_dropped: bool) -> None:
-        self.on_follower_wrote(partition, has_dropped)
 
     def disk_delay(self, partition: Partition) -> DiskDelay:
         return self.delay
@@ -256,6 +249,7 @@ def leader_session(
     catch_up: bool = False,
     throttle: Throttle | None = None,
     wake: Callable[[], None] | None = None,
+    wake_later: Callable[[], None] = lambda: None,
 ) -> LeaderSession:
     by_index = {partition.index: partition for partition in partitions}
 
@@ -269,6 +263,7 @@ def leader_session(
         find=find,
         clock=host.clock,
         wake=wake or Woken(),
+        wake_later=wake_later,
         credit_bytes=credit_bytes,
         partition_credit_bytes=partition_credit_bytes,
         message_bytes=message_bytes,

@@ -49,7 +49,7 @@ class Pair:
             if to_leader is None and to_follower is None:
                 return
             if to_leader is not None:
-                self.at_leader.receive(to_leader)
+                self.at_leader.receive(b"".join(to_leader))
             if to_follower is not None:
                 self.session.receive(b"".join(to_follower))
         raise AssertionError("no end of talk")

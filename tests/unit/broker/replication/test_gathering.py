@@ -18,14 +18,15 @@ from broker.replication.stream.frames import Subscribe
 from tests.unit.broker.replication.replication_support import (
     TOPIC_ID,
     Host,
+    Woken,
     batch_of,
     fill,
     leader_session,
 )
 
 
-def following(host: Host, *partitions: Partition) -> LeaderSession:
-    session = leader_session(host, *partitions, credit_bytes=1 << 22)
+def following(host: Host, *partitions: Partition, **options) -> LeaderSession:
+    session = leader_session(host, *partitions, credit_bytes=1 << 22, **options)
     for request, partition in enumerate(partitions, start=1):
         ask = Subscribe(TOPIC_ID, partition.index, 0, 20, 0, None, 0)
         session.receive(frames.encode_subscribe(request, ask))
@@ -99,17 +100,19 @@ def test_after_a_late_frame_only_bulk_data_without_a_waiting_producer_gathers(
 ) -> None:
     host = Host()
     partition = host.partition()
-    session = following(host, partition)
+    timer = Woken()
+    session = following(host, partition, wake_later=timer)
     for round_trip_ms in (5, 5 + late_ms):
         fill(partition, bytes(size))
         assert data_frames(session) == 1
         host.clock.advance(round_trip_ms)
         arrive(session, partition)
     partition.append(batch_of(b"last"), acks=acks)
-    assert (data_frames(session), session.is_gathering) == (not waits, waits)
+    assert (data_frames(session), timer.count > 0) == (not waits, waits)
+    timer.count = 0
     host.clock.advance(ARRIVAL_MS_MAX - round_trip_ms)
     assert data_frames(session) == waits
-    assert (session.next_message(), session.is_gathering) == (None, False)
+    assert (session.next_message(), timer.count) == (None, 0)
 
 
 def test_what_one_message_cannot_take_follows_at_once() -> None:

@@ -12,6 +12,7 @@ import pytest
 
 from broker.common.long_lived import LongLived
 from broker.replication import manager
+from broker.replication.health import periodic_checks
 from broker.replication.interfaces import IsrProposal
 from controller.state import (
     ConfigsChanged,
@@ -73,8 +74,8 @@ def test_a_topic_that_is_being_removed_gets_no_records_of_its_successor() -> Non
 
 
 def test_every_partition_has_its_turn_to_shrink_its_isr(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(manager, "TICK_MS_MAX", 1)
-    monkeypatch.setattr(manager, "TICK_PARTITIONS_MIN", 2)
+    monkeypatch.setattr(periodic_checks, "TICK_MS_MAX", 1)
+    monkeypatch.setattr(periodic_checks, "TICK_REPLICAS_MIN", 2)
 
     async def story() -> None:
         async with running() as node:
@@ -87,7 +88,7 @@ def test_every_partition_has_its_turn_to_shrink_its_isr(monkeypatch: pytest.Monk
 
 def test_a_refused_change_does_not_wait_for_its_turn(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(manager, "REFUSAL_PAUSE_MS", 1)
-    monkeypatch.setattr(manager.ReplicaManager, "_tick", mock.AsyncMock())
+    monkeypatch.setattr(periodic_checks.PeriodicChecks, "run", mock.AsyncMock())
 
     async def story() -> None:
         async with running() as node:

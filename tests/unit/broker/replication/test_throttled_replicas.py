@@ -209,13 +209,13 @@ def test_a_session_counts_what_is_under_way_of_the_throttled() -> None:
         pair.pass_time(100)
         session = pair.links[True].leader
         held = sum(s.in_flight_bytes for s in session._subscriptions.values() if s.throttled)
-        assert session._queue.throttled_in_flight_bytes == held
+        assert session._queue._throttled.in_flight.bytes == held
         whole = sum(s.in_flight_bytes for s in session._subscriptions.values())
-        assert session._queue.in_flight_bytes == whole
+        assert session._queue._in_flight.bytes == whole - held
     throttle(pair)
     pair.pass_time(500)
     assert [p.log_end_offset for p in pair.followers] == [60, 60]
-    assert pair.links[True].leader._queue.throttled_in_flight_bytes == 0
+    assert pair.links[True].leader._queue._throttled.in_flight.bytes == 0
 
 
 def test_what_is_under_way_is_a_fifth_of_a_second_at_the_leaders_rate(
@@ -229,7 +229,7 @@ def test_what_is_under_way_is_a_fifth_of_a_second_at_the_leaders_rate(
         throttle(pair, "*", "*", only=index)
     pair.follow()
     pair.pass_time(3_000)
-    under_way = pair.links[True].leader._queue.throttled_in_flight_bytes
+    under_way = pair.links[True].leader._queue._throttled.in_flight.bytes
     assert 10_000 <= under_way <= 10_000 + 1_000 + BATCH
 
 

@@ -72,7 +72,8 @@ class Link:
 
     def exchange(self) -> bool:
         """One message each way; whether there was any."""
-        to_leader, to_follower = self.follower.next_message(), self.leader.next_message()
+        to_leader = b"".join(self.follower.next_message() or ()) or None
+        to_follower = self.leader.next_message()
         if to_leader is not None:
             self.leader.receive(to_leader)
         if to_follower is not None:

@@ -9,8 +9,7 @@ import pytest
 from broker.api.fetching import wire
 from broker.api.fetching.sessions import EVICTION_MS, FetchSessionCache
 from broker.api.network.tail_fetch import TailFetch
-from broker.replication.feed import next_offset_of
-from broker.replication.tail import RecentBatches, TailBudget
+from broker.replication.feed import RecentBatches, TailBudget, next_offset_of
 from ottla.protocol.messages.fetch_request import FetchRequest
 from storage.log.log import Log
 from storage.segments.slices import FRESH_MS
@@ -76,11 +75,11 @@ def test_recent_batches_keep_a_quarter_of_the_budget_at_most():
     first.append(0, 1, bytes(1_000), now_ms=0)
     for offset in range(100):
         second.append(offset, offset + 1, bytes(1_000), now_ms=0)
-        assert budget.free_bytes >= 30_000
+        assert 0 <= budget.recent_free_bytes < 10_000
     assert first.read(0, 1, 9_999, now_ms=0) is None
     assert second.read(98, 100, 9_999, now_ms=0) == bytes(2_000)
-    first.append(1, 2, b"later", now_ms=FRESH_MS + 1)
-    assert budget.free_bytes > 39_000
+    first.append(1, 2, b"later", now_ms=2 * FRESH_MS + 1)
+    assert budget.recent_free_bytes > 9_000
 
 
 @pytest.mark.parametrize("has_session", [True, False])

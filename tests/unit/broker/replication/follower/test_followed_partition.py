@@ -40,6 +40,7 @@ def test_appends_at_its_end_and_nowhere_else() -> None:
     partition = Host(2).partition(leader_id=1)
     batch = batch_of(b"a", leader_epoch=0)
     assert follow(partition).append(0, batch, 5, 0)
+    follow(partition).apply_leader_state(5, 0)
     assert partition.high_watermark == 1
     assert not follow(partition).append(0, batch, 5, 0)
     assert not follow(partition).append(2, batch, 5, 0)
@@ -60,10 +61,12 @@ def test_a_high_watermark_that_the_log_no_longer_reaches_is_not_kept() -> None:
     partition = host.partition(leader_id=1)
     follow(partition).append(0, batch_of(b"a", leader_epoch=0), 1, 0)
     follow(partition).append(1, batch_of(b"b", base_offset=1, leader_epoch=0), 2, 0)
-    assert host.noted[-1] == 2
+    follow(partition).apply_leader_state(2, 0)
+    assert host.logs.high_watermark(partition.log) == 2
     partition.usable_log.advance_log_start(2)
     follow(partition).truncate(Diverging(0, 1))
-    assert (partition.high_watermark, host.noted[-1]) == (1, 1)
+    follow(partition).append(1, batch_of(b"c", base_offset=1, leader_epoch=0), 1, 0)
+    assert (partition.high_watermark, host.logs.high_watermark(partition.log)) == (1, 1)
 
 
 @pytest.mark.parametrize(("high_watermark", "is_unmatched"), [(2, False), (0, True)])
@@ -73,6 +76,7 @@ def test_a_log_is_never_cut_below_what_may_be_committed(
     partition = Host(2).partition(leader_id=1)
     partition.is_unmatched = is_unmatched
     follow(partition).append(0, batch_of(b"a", b"b", leader_epoch=0), high_watermark, 0)
+    follow(partition).apply_leader_state(high_watermark, 0)
     with pytest.raises(Diverged, match="offsets 1 to 1"):
         follow(partition).truncate(Diverging(0, 1))
     with pytest.raises(Diverged, match="offsets 0 to 1"):

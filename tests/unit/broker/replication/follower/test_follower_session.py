@@ -30,7 +30,7 @@ def test_learns_the_high_watermark_when_idle() -> None:
     pair.at_leader.on_tick(0)
     pair.talk()
     assert pair.partition.high_watermark == 1
-    assert pair.host.noted == [1]
+    assert pair.host.logs.high_watermark(pair.partition.log) == 1
 
 
 def test_learns_the_log_start_when_idle() -> None:
@@ -91,7 +91,7 @@ def test_a_gap_makes_it_ask_again() -> None:
     pair.talk()
     batch = batch_of(b"later", base_offset=5, leader_epoch=0)
     pair.session.receive(frames.data_header(1, 5, 0, 0, len(batch)) + batch)
-    message = pair.session.next_message()
+    message = b"".join(pair.session.next_message())
     assert message is not None
     assert [kind for kind, _, _ in frames.iter_frames(message)] == [
         frames.UNSUBSCRIBE,
@@ -186,7 +186,7 @@ def test_an_idle_follower_sends_something_only_in_response() -> None:
     assert pair.session.next_message() is None
     heartbeat = frames.frame(frames.HEARTBEAT, 0)
     pair.session.receive(heartbeat)
-    assert pair.session.next_message() == heartbeat
+    assert pair.session.next_message() == [heartbeat]
 
 
 def test_what_was_only_asked_for_is_given_up_on_a_full_disk() -> None:
@@ -232,7 +232,7 @@ def test_cancelled_by_a_new_epoch_it_asks_again() -> None:
 def test_an_answer_that_comes_too_late_is_given_back() -> None:
     pair = Pair()
     pair.session.follow(pair.partition)
-    request = pair.session.next_message()
+    (request,) = pair.session.next_message()
     assert request is not None
     pair.at_leader.receive(request)
     pair.session.unfollow((TOPIC_ID, 0))

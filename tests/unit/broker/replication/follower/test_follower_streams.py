@@ -14,7 +14,6 @@ class Stream:
     def __init__(self, leader_id: int) -> None:
         self.leader_id = leader_id
         self.followed: list[int] = []
-        self.flushed: list[Partition] = []
         self.log_starts: list[Partition] = []
         self.redials = 0
 
@@ -23,9 +22,6 @@ class Stream:
 
     def unfollow(self, key: PartitionKey) -> None:
         self.followed.clear()
-
-    def note_written(self, partition: Partition, has_dropped: bool) -> None:
-        self.flushed.append(partition)
 
     def note_log_start(self, partition: Partition) -> None:
         self.log_starts.append(partition)
@@ -70,17 +66,15 @@ def test_what_concerns_a_stream_reaches_it() -> None:
     streams = FollowerStreams(opened)
     partition = Host(9).partition(leader_id=1)
     streams.follow(partition)
-    streams.note_written(partition, has_dropped=False)
     streams.note_log_start(partition)
     streams.redial(1)
     streams.redial(7)
-    assert opened.streams[1].flushed == [partition]
     assert opened.streams[1].log_starts == [partition]
     assert opened.streams[1].redials == 1
     streams.unfollow(KEY)
     streams.unfollow(KEY)
-    streams.note_written(partition, has_dropped=False)
-    assert opened.streams[1].flushed == [partition]
+    streams.note_log_start(partition)
+    assert opened.streams[1].log_starts == [partition]
 
 
 def test_the_leader_sends_it_to_the_other_stream_and_back() -> None:
@@ -92,10 +86,9 @@ def test_the_leader_sends_it_to_the_other_stream_and_back() -> None:
     streams.switch(partition)
     assert opened.streams[1].followed == []
     assert opened.catch_up[1].followed == [0]
-    streams.note_written(partition, has_dropped=False)
     streams.note_log_start(partition)
     streams.redial(1)
-    assert opened.catch_up[1].flushed == opened.catch_up[1].log_starts == [partition]
+    assert opened.catch_up[1].log_starts == [partition]
     assert (opened.streams[1].redials, opened.catch_up[1].redials) == (1, 1)
     streams.switch(partition)
     assert opened.streams[1].followed == [0]

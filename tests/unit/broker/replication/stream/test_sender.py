@@ -40,6 +40,8 @@ async def running():
         message = waiting.popleft() if waiting else None
         if isinstance(message, Exception):
             raise message
+        if waiting:
+            sender.wake()
         return message and [message]
 
     task = asyncio.create_task(sender.run(next_message))
@@ -48,15 +50,13 @@ async def running():
 
 
 @in_loop
-async def test_a_wake_sends_after_the_turn_and_a_flush_at_once() -> None:
+async def test_a_wake_sends_after_the_turn() -> None:
     sender, stream, waiting, _task = await running()
     waiting.append(b"a")
     sender.wake()
     assert stream.sent == []
     await turns()
-    waiting.append(b"b")
-    sender.flush()
-    assert stream.sent == [b"a", b"b"]
+    assert stream.sent == [b"a"]
 
 
 @in_loop
@@ -64,12 +64,11 @@ async def test_no_message_is_made_while_another_waits_and_none_is_forgotten() ->
     sender, stream, waiting, _task = await running()
     stream.accepts.clear()
     waiting += [b"a", b"b"]
-    sender.flush()
-    sender.wake()
-    await turns()
-    stream.accepts.set()
-    sender.flush()
+    for _ in range(2):
+        sender.wake()
+        await turns()
     assert (stream.sent, [*waiting]) == ([], [b"b"])
+    stream.accepts.set()
     await turns()
     waiting.append(b"c")
     sender.wake()
@@ -81,10 +80,12 @@ async def test_no_message_is_made_while_another_waits_and_none_is_forgotten() ->
 async def test_an_error_of_the_session_ends_the_task_and_spares_the_caller() -> None:
     sender, stream, waiting, task = await running()
     waiting += [StreamClosed("replaced"), b"late"]
-    sender.flush()
+    sender.wake()
+    await turns()
     with pytest.raises(StreamClosed, match="replaced"):
         await task
-    sender.flush()
+    sender.wake()
+    await turns()
     assert stream.sent == []
 
 
@@ -93,5 +94,6 @@ async def test_a_cancelled_sender_sends_nothing() -> None:
     sender, stream, waiting, task = await running()
     task.cancel()
     waiting.append(b"late")
-    sender.flush()
+    sender.wake()
+    await turns()
     assert stream.sent == []

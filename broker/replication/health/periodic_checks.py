@@ -1,0 +1,89 @@
+"""Checks for lagging followers and damaged logs, and exchanges the progress of compaction.
+
+Only time reveals that a follower lags or that a tombstone has expired. An idle and healthy replica
+costs nothing all the same: a check examines only the replicas that have changed, and repeats until
+they have *settled*.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Collection
+from typing import NoReturn
+
+from broker.replication.replica import Replica
+from broker.replication.state.partition_machine import Role
+from ottla.core import checked
+from ottla.core.clock import Clock
+from ottla.core.slicing import for_each
+from storage.config import NEVER
+
+TICK_MS_MAX = 1_000
+TICK_REPLICAS_MIN = 500
+"""If more replicas are due, they take turns."""
+ROUND_MS_MAX = 10_000
+"""The longest time between two checks of an unsettled replica. If a third of
+replica.lag.time.max.ms is shorter, that is the limit."""
+
+
+class PeriodicChecks:
+    """Each tick first passes the due replicas to `on_tick`. Only the checked mode reads
+    `replicas`, which are all of this broker."""
+
+    def __init__(
+        self,
+        replicas: Collection[Replica],
+        on_tick: Callable[[list[Replica]], None],
+        clock: Clock,
+        replica_lag_ms_max: int,
+    ) -> None:
+        self.changed: dict[Replica, None] = {}
+        self._replicas = replicas
+        self._on_tick = on_tick
+        self._clock = clock
+        self._tick_ms = min(replica_lag_ms_max / 2, TICK_MS_MAX)
+        self._ticks_per_round = max(1, min(replica_lag_ms_max / 3, ROUND_MS_MAX) // self._tick_ms)
+        self._deadlines: dict[Replica, int] = {}
+        """Wall times at which the compaction of a replica needs the next check."""
+        self._first_deadline_ms = NEVER
+
+    async def run(self) -> NoReturn:
+        waiting: list[Replica] = []
+        while True:
+            await asyncio.sleep(self._tick_ms / 1000)
+            if not waiting:
+                waiting = self._begin_round()
+                share = max(TICK_REPLICAS_MIN, math.ceil(len(waiting) / self._ticks_per_round))
+            due, waiting = waiting[:share], waiting[share:]
+            self._on_tick(due)
+            await for_each(due, self._check)
+
+    def _begin_round(self) -> list[Replica]:
+        if checked.is_on:
+            unchanged = (one for one in self._replicas if one not in self.changed)
+            checked.compare("unsettled", [], [p for p in unchanged if not p.machine.is_settled])
+        if self._deadlines and (now := self._clock.timestamp_ms()) >= self._first_deadline_ms:
+            for replica in [one for one, at_ms in self._deadlines.items() if at_ms <= now]:
+                del self._deadlines[replica]
+                replica.check_soon()
+            self._first_deadline_ms = min(self._deadlines.values(), default=NEVER)
+        due = [*self.changed]
+        self.changed.clear()
+        return due
+
+    def _check(self, replica: Replica) -> None:
+        if not replica.machine.is_settled:
+            replica.tick()  # this counts as a change
+        if replica.log is not None and (replica.log.config.compacts or replica in self._deadlines):
+            replica.compaction.exchange(replica.log)
+            self.plan_exchange(replica)
+
+    def plan_exchange(self, replica: Replica) -> None:
+        """Call this after each `ReplicaCompaction.exchange`."""
+        deadline_ms = replica.compaction.next_exchange_ms(replica.log)
+        if deadline_ms == NEVER or replica.machine.role is Role.OFFLINE:
+            self._deadlines.pop(replica, None)
+        else:
+            self._deadlines[replica] = deadline_ms
+            self._first_deadline_ms = min(self._first_deadline_ms, deadline_ms)

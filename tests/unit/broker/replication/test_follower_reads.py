@@ -1,0 +1,65 @@
+"""Consumers that read from a follower need neither a tick nor a read of the log."""
+
+from __future__ import annotations
+
+import pytest
+
+from broker.replication.interfaces import TransactionMarker
+from broker.replication.replica import UNREAD_APPENDS_MAX
+from controller.rules import RULES_FEATURE
+from ottla.record.build import build_batch
+from tests.unit.broker.replication.replicating_brokers import Brokers
+from tests.unit.broker.replication.replication_support import Woken, fill
+
+
+def with_reader(level: int = 29) -> tuple[Brokers, Woken]:
+    brokers, reader = Brokers(), Woken()
+    brokers.hosts[2].compaction.metadata.state.features[RULES_FEATURE] = level
+    brokers.of[2].add_waiter(reader)
+    return brokers, reader
+
+
+def write(brokers: Brokers) -> None:
+    fill(brokers.leader, b"record")
+    brokers.talk()
+
+
+@pytest.mark.parametrize(("level", "known"), [(29, [1, 1, 0]), (28, [1, 0, 0])])
+def test_only_a_follower_with_readers_receives_the_high_watermark_at_once(level, known) -> None:
+    brokers, reader = with_reader(level)
+    write(brokers)
+    assert [one.high_watermark for one in brokers.of.values()] == known
+    assert reader.count == known[1]
+
+
+def test_the_extra_messages_end_after_the_readers_have_left() -> None:
+    brokers, reader = with_reader()
+    brokers.of[2].remove_waiter(reader)  # as between two fetches
+    write(brokers)
+    assert brokers.of[2].high_watermark == 1
+    for _ in range(UNREAD_APPENDS_MAX):
+        write(brokers)
+    assert brokers.of[2].high_watermark == brokers.leader.high_watermark - 1
+
+
+def test_a_follower_serves_the_committed_batches_from_memory() -> None:
+    brokers, _ = with_reader()
+    fill(brokers.leader, b"a", b"b")
+    brokers.talk()
+    stored = brokers.leader.read(1, 999, committed_only=False, at_least_one=True).read()
+    assert brokers.of[2].read_recent(1, 999, 0, True, may_follow=True) == ((2, 2, 0), stored)
+    assert brokers.of[2].read_recent(1, 999, 0, True) is None
+    brokers.of[2].suspend()
+    assert brokers.of[2].read_recent(1, 999, 0, True, may_follow=True) is None
+
+
+def test_a_follower_keeps_no_aborted_batch_in_memory() -> None:
+    brokers, _ = with_reader()
+    producer = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
+    batch = build_batch([(None, b"a", (), 1_700_000_000_000)], transactional=True, **producer)
+    brokers.leader.append(memoryview(batch), acks=1)
+    brokers.leader.append_marker(TransactionMarker(7, 0, 0, is_commit=False))
+    brokers.talk()
+    assert brokers.of[2].last_stable_offset == 2
+    assert brokers.of[2].read_recent(0, 999, 0, True, may_follow=True) is None
+    assert brokers.of[2].feed.recent.read(0, 1, 999, now_ms=0) is None

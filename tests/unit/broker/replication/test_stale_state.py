@@ -1,0 +1,38 @@
+"""The checked mode finds a planted invalidation that is missing."""
+
+from __future__ import annotations
+
+import pytest
+
+from broker.replication.leader.send_queue import SendQueue
+from broker.replication.replica import Replica
+from broker.replication.state.disk_delay import DiskDelay
+from broker.replication.state.partition_machine import PartitionMachine
+from ottla.core.errors import InvariantError
+from tests.unit.broker.replication.replicating_brokers import Brokers
+from tests.unit.broker.replication.replication_support import Host, fill
+
+
+def test_a_stale_minimum_of_the_isr_is_found(monkeypatch) -> None:
+    partition = Host().partition(isr=(1,))
+    monkeypatch.setattr(PartitionMachine, "_resolve", lambda _: None)
+    with pytest.raises(InvariantError, match="stale state"):
+        partition.set_min_insync_replicas(2)
+
+
+def test_stale_offsets_for_readers_are_found(monkeypatch) -> None:
+    partition = Host().partition(replicas=(1,))
+    assert partition.read_recent(0, 999, -1, False) == ((0, 0, 0), b"")
+    monkeypatch.setattr(Replica, "wake_fetchers", lambda _: None)
+    fill(partition, b"a")
+    with pytest.raises(InvariantError, match="stale state"):
+        partition.read_recent(0, 999, -1, False)
+
+
+def test_a_subscription_in_a_stale_group_is_found(monkeypatch) -> None:
+    brokers = Brokers()
+    monkeypatch.setattr(SendQueue, "regroup", lambda *_: None)
+    brokers.measure(DiskDelay(800, 800), 2)
+    fill(brokers.leader, b"a")
+    with pytest.raises(InvariantError, match="stale state"):
+        brokers.talk()
