@@ -154,6 +154,8 @@ class Ledger:
             self.truncations += 1
             self.truncated_records += max(before - end, 0)
             self.resets += reset
+        if reset and end == ledger.returned_from:  # it copies the whole log of that leader
+            replica.gone_to = min(replica.gone_to, end)
         agreed, replica.matched = replica.matched, min(replica.matched, end)
         if not replica.batches:
             self._begin(ledger, replica, log)
@@ -272,6 +274,8 @@ class Ledger:
                 f"{ledger.name}: {process.host} leads in epoch {epoch} with records from {start} "
                 f"on, but they were reported as deleted up to {replica.gone_to}"
             )
+        if any(start < other.gone_to for other in ledger.replicas.values()):
+            ledger.returned_from = start
         self.log(process.host, "%s leads in epoch %d from %d", ledger.name, epoch, replica.end)
         # One that hears late of an epoch that has passed already need not hold what came after it.
         if epoch == ledger.leader_epoch and replica.matched < ledger.committed_end:

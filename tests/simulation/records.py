@@ -86,6 +86,8 @@ class PartitionLedger:
         """The current one, by the metadata log."""
         self.deleted_to = 0
         """Up to here somebody wanted records to be deleted: they may be missing."""
+        self.returned_from: int | None = None
+        """The log start offset of the last leader that had missed a deletion while it was away."""
         self.isr_at: dict[int, tuple[int, ...]] = {}
         """By partition epoch."""
 
