@@ -10,10 +10,9 @@ import pytest
 from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.handlers import fetch
 from broker.api.security.access import Operation, ResourceType
-from broker.replication.feed import next_offset_of
+from broker.replication.feed import RecentBatches, next_offset_of
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.replica import Replica
-from broker.replication.feed import RecentBatches
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition
 from ottla.record.batch import iter_headers
