@@ -30,7 +30,7 @@ from queue import SimpleQueue
 from typing import Final, Generic, Protocol, TypeAlias, TypeVar
 
 from ottla.core.clock import Clock
-from ottla.core.operating_system import memory_bytes, move_to_this_core, open_semaphore
+from ottla.core.operating_system import core_getter, memory_bytes, move_to_this_core, open_semaphore
 from storage.runtime.memory import Use, budget
 from storage.segments.write_queue import BRIEF_BYTES_MAX, WRITE_BACK_BYTES, QueuedFile, WriteQueue
 
@@ -65,6 +65,8 @@ TICK_MS: Final = 1_000
 class Written(Protocol):
     """What a writer needs of a log."""
 
+    on_written: Callable[[bool], object]
+
     @property
     def writes(self) -> WriteQueue: ...
     def note_written(self) -> None: ...
@@ -96,27 +98,37 @@ class WorkerThread:
         self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
         self._is_started = False
         self._semaphore: FileIO | None = None
+        self._this_core = core_getter()
         self._core: int | None = None
 
     def start(self, job: Callable[[], object], done: Callable[[], object]) -> None:
+        if (semaphore := self._semaphore or self._start_thread()) is None:
+            self._jobs.put((job, done, []))
+            return
+        if self._this_core is not None and self._this_core() != self._core:
+            self._core = move_to_this_core(self._thread, self._core)
+        # Whoever takes this item decides: the thread, if it finishes while the loop yields.
+        yielding = [True]
+        self._jobs.put((job, done, yielding))
+        semaphore.write(_ONE)
+        if not yielding or self._yield_to_thread(yielding):
+            done()
+
+    def _start_thread(self) -> FileIO | None:
+        """Start the thread unless it runs, and return its semaphore."""
         if not self._is_started:
             self._is_started = True
             self._semaphore = open_semaphore() if self._thread.name == SMALL else None
             self._thread.start()
-        if self._semaphore is None:
-            self._jobs.put((job, done, []))
-            return
-        self._core = move_to_this_core(self._thread, self._core)
-        # Whoever takes this item decides: the thread, if it finishes while the loop yields.
-        yielding = [True]
-        self._jobs.put((job, done, yielding))
-        self._semaphore.write(_ONE)
+        return self._semaphore
+
+    def _yield_to_thread(self, yielding: list[bool]) -> bool:
+        """Return whether the job has ended meanwhile. If not, the thread reports its end."""
         for _ in range(0 if self._core is None else YIELDS_MAX):
-            if not yielding:
-                break
             os.sched_yield()
-        if not (yielding and _take(yielding)):
-            done()
+            if not yielding:
+                return True
+        return not _take(yielding)
 
     def close(self) -> None:
         self._jobs.put(None)
@@ -124,21 +136,18 @@ class WorkerThread:
             self._semaphore.write(_ONE)
 
     def _serve(self) -> None:
-        with self._semaphore or contextlib.nullcontext():
-            while self._serve_one():
-                pass
+        with self._semaphore or contextlib.nullcontext() as semaphore:
+            while (semaphore is None or semaphore.read(len(_ONE))) and (job := self._jobs.get()):
+                self._run(*job)
+                del job  # it would keep its logs open during the wait
 
-    def _serve_one(self) -> bool:
-        if self._semaphore is not None:
-            self._semaphore.read(len(_ONE))
-        if (found := self._jobs.get()) is None:
-            return False
-        job, done, yielding = found
+    def _run(
+        self, job: Callable[[], object], done: Callable[[], object], yielding: list[bool]
+    ) -> None:
         job()
         if not _take(yielding):
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(done)
-        return True
 
 
 def _take(items: list[bool]) -> bool:
@@ -163,8 +172,8 @@ class DelayMeter:
 
     def end(self) -> None:
         """May be called in any thread."""
-        if (running_ms := self.running_ms) > self._longest_ms:
-            self._longest_ms = running_ms
+        if (began := self._began) and (took_ms := began[0].now_ms() - began[1]) > self._longest_ms:
+            self._longest_ms = took_ms
         self._began = None
 
     @property
@@ -193,6 +202,8 @@ class _Rounds(Generic[T]):
     ) -> None:
         self.is_busy = False
         self.meter = DelayMeter()
+        self.ended: asyncio.Event | None = None
+        """Set and forgotten at the end of the next round."""
         self._loop = crashed.get_loop()
         self._worker = worker
         self._clock = clock
@@ -220,14 +231,20 @@ class _Rounds(Generic[T]):
         self.start()
         return True
 
-    def _end_turn(self, added_before: int = 0, turns: int = 0, ends_ms: int = 0) -> None:
+    def _end_turn(self) -> None:
+        if self._added > 1 or self._crowded_rounds or self.waiting:
+            self._gather()
+        else:  # a lone item, whose round has begun
+            self._added = 0
+
+    def _gather(self, added_before: int = 0, turns: int = 0, ends_ms: int = 0) -> None:
         if self._added > 1:
             self._crowded_rounds = CROWDED_ROUNDS
         if self._crowded_rounds and self._added > added_before and turns < self._gather_turns:
             now_ms = self._clock.now_ms()
             ends_ms = ends_ms if turns else now_ms + GATHER_MS
             if now_ms < ends_ms:
-                self._loop.call_soon(self._end_turn, self._added, turns + 1, ends_ms)
+                self._loop.call_soon(self._gather, self._added, turns + 1, ends_ms)
                 return
         if self._added == 1 and self._crowded_rounds:
             self._crowded_rounds -= 1
@@ -262,6 +279,9 @@ class _Rounds(Generic[T]):
         except Exception as error:
             self._crashed.set_exception(error)
         self.is_busy = False
+        if self.ended is not None:
+            self.ended.set()
+            self.ended = None
         if self.waiting:
             self._loop.call_soon(self._start_waiting)
 
@@ -325,11 +345,8 @@ class DirectoryWriter:
         self._meters = (DelayMeter(), DelayMeter())
         self.syncs = DelayMeter()
         """Measures the syncs that producers wait for. The caller of those syncs uses it."""
-        self._counted: dict[Written, int] = {}
-        """For each log with unwritten bytes, its part of `unwritten_bytes`."""
         self._repeated: dict[Written, None] = {}
         self._progress = asyncio.Event()
-        self._responded = asyncio.Event()
         self._small: _Rounds[Written]
         self._large: _Rounds[Written]
         self._changes: _Rounds[Written]
@@ -364,15 +381,15 @@ class DirectoryWriter:
         age."""
         if not self.is_running:
             return True
-        self._responded.clear()
+        responded = self._small.ended = self._small.ended or asyncio.Event()
         if not self._small.is_busy:
             self._small.start()
         left_ms = delay_ms_max - self._small.meter.running_ms
         if left_ms > 0:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(left_ms / 1000):
-                    await self._responded.wait()
-        return self._responded.is_set()
+                    await responded.wait()
+        return responded.is_set()
 
     async def run(
         self, clock: Clock, probe: Callable[[], object], workers: Callable[[str], Worker]
@@ -381,7 +398,7 @@ class DirectoryWriter:
         crashed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         threads = [*map(workers, (SMALL, "log-large", "log-changes", "log-write-back"))]
         small = partial(_append_small, probe)
-        self._small = _Rounds(threads[0], clock, small, self._small_finished, crashed, GATHER_TURNS)
+        self._small = _Rounds(threads[0], clock, small, self._finished, crashed, GATHER_TURNS)
         self._large = _Rounds(threads[1], clock, _append_large, self._large_finished, crashed)
         self._changes = _Rounds(threads[2], clock, _change, self._finished, crashed)
         self._write_back = _WriteBack(threads[3], clock, crashed)
@@ -402,21 +419,30 @@ class DirectoryWriter:
             for thread in threads:
                 thread.close()
 
-    def submit(self, log: Written, size: int = 0) -> None:
-        """Run the queue of a log soon. `size` is the number of bytes that were just added."""
-        if size:
-            self.unwritten_bytes += size
-            if self.unwritten_bytes > BEHIND_BYTES:
-                self._resolve_backlog()
-            self._counted[log] = counted = self._counted.get(log, 0) + size
-            if counted <= BRIEF_BYTES_MAX and log in self._small.waiting:
-                self._small.add(log)
-                return
+    def submit_append(self, log: Written, size: int) -> None:
+        """Run the queue of a log soon, to which `size` bytes were just added."""
+        log.writes.counted_bytes += size
+        self.unwritten_bytes += size
+        if log.writes.counted_bytes <= BRIEF_BYTES_MAX and self.unwritten_bytes <= BEHIND_BYTES:
+            self._small.add(log)  # `_finished` passes on what that thread leaves
+        else:
+            self.submit(log)
+
+    def submit(self, log: Written) -> None:
+        """Run the queue of a log soon, in the thread that suits its next step."""
         writes = log.writes
+        self._count(writes)
         if writes.is_next_slow:
             self._changes.add(log)
         else:
             (self._small if writes.is_brief else self._large).add(log)
+
+    def _count(self, writes: WriteQueue) -> None:
+        left = writes.appended_bytes - writes.done_bytes
+        self.unwritten_bytes += left - writes.counted_bytes
+        writes.counted_bytes = left
+        if self.is_behind or self.unwritten_bytes > BEHIND_BYTES:
+            self._resolve_backlog()
 
     def write_if_alone(self) -> bool:
         """Write a lone small append now, instead of in the next turn of the loop; whether it was
@@ -431,36 +457,35 @@ class DirectoryWriter:
             self._write_back.note_burst()
         self._finished(logs)
 
-    def _small_finished(self, logs: Sequence[Written]) -> None:
-        self._responded.set()
-        self._finished(logs)
-
     def _finished(self, logs: Sequence[Written]) -> None:
         for log in logs:
             writes = log.writes
-            left = writes.appended_bytes - writes.done_bytes
-            self.unwritten_bytes += left - self._counted.pop(log, 0)
-            if left:
-                self._counted[log] = left
-            log.note_written()
-            if (file := writes.last_file) is not None:
-                writes.last_file = None  # it would keep the file open
-                if file.write_backs_due:
-                    self._write_back.add(file)
-            if writes.shortage is not None:
-                self._repeated[log] = None
-            elif len(writes):
-                self.submit(log)
-        if self.is_behind:
-            self._resolve_backlog()
+            if writes.steps or writes.refusal or writes.write_back_file or self.is_behind:
+                self._follow_up(log)
+            else:
+                self.unwritten_bytes -= writes.counted_bytes
+                writes.counted_bytes = 0
+                log.on_written(False)
+
+    def _follow_up(self, log: Written) -> None:
+        """Finish the round of a log that has more to do than to report its progress."""
+        writes = log.writes
+        self._count(writes)
+        log.note_written()
+        if (file := writes.write_back_file) is not None:
+            writes.write_back_file = None  # it would keep the file open
+            self._write_back.add(file)
+        if writes.shortage is not None:
+            self._repeated[log] = None
+        elif writes.steps or writes.counted_bytes:  # another thread may have run the rest just now
+            self.submit(log)
 
 
 def _append_small(probe: Callable[[], object], logs: Sequence[Written]) -> None:
     if not logs:
         probe()
     for log in logs:
-        if log.writes.is_brief:  # otherwise it has grown, and goes to the other thread
-            log.writes.run(ROUND_BYTES_MAX)
+        log.writes.run_if_brief()
 
 
 def _append_large(logs: Sequence[Written]) -> None:

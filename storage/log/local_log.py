@@ -56,9 +56,8 @@ from storage.producers.snapshots import ProducerSnapshots
 from storage.recovery.apply import recover_log
 from storage.segments.segment import Segment
 from storage.segments.segment_list import Segments
-from storage.segments.slices import FRESH_MS
 from storage.segments.write_queue import WriteQueue
-from storage.vfs import Buffer, Vfs
+from storage.vfs import Vfs
 
 
 class LocalLog(ReadableLog):
@@ -173,6 +172,7 @@ class LocalLog(ReadableLog):
     def configure(self, config: LogConfig) -> None:
         """Obey other settings from now on."""
         self.config = self._segments.active.expected.config = config
+        self._segments.active.limits = None
         self.on_change(self)
 
     # The manifest. Its changes reach the disk in order with the appends.
@@ -227,16 +227,6 @@ class LocalLog(ReadableLog):
         self.on_change(self)
 
     # Writing
-
-    def _write(self, data: Buffer, end_offset: int) -> None:
-        """Queue whole batches for the active segment."""
-        self.on_change(self)
-        if (now_ms := self.clock.now_ms()) - self._appends[0] > FRESH_MS // 2:
-            self._earlier_appends, self._appends = self._appends, (now_ms, self.log_end_offset)
-        segment, writer = self._segments.active, self.directory.writer
-        self.writes.append(segment.queued(self.writes), segment.size, data, end_offset)
-        if writer.is_running:
-            writer.submit(self, len(data))
 
     def seal(self, segment: Segment) -> None:
         """Begin a new segment if `segment` is the active one."""
@@ -317,7 +307,7 @@ class LocalLog(ReadableLog):
             return
         writes = self.writes
         writes.run()
-        writes.last_file = None
+        writes.write_back_file = None
         if (refusal := writes.refusal) is not None:
             self._drop_unwritten()
             writes.run()

@@ -22,10 +22,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from ottla.core import checked
 from ottla.core.clock import node_timestamp_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.slicing import no_pauses
 from ottla.record.batch import (
+    CONTROL_BIT,
+    TRANSACTIONAL_BIT,
     BatchHeader,
     patch_log_append_time,
     patch_offset_and_epoch,
@@ -44,26 +47,29 @@ from storage.log.retention import (
     decide_deletable,
     describe_reasons,
 )
-from storage.log.validation import check_replicated, marker_of, validate_batch
+from storage.log.validation import CheckedBatch, check_replicated, marker_of, validate_batch
 from storage.manifest.deletions import Compacted
 from storage.manifest.manifest import Manifest
 from storage.producers.markers import Marker, is_abort, note_batch
 from storage.producers.replayer import Unreplayed
 from storage.producers.snapshots import INTERVAL_BYTES
-from storage.producers.state import AppendedBatch
 from storage.runtime.buffers import lasting
 from storage.segments.checked_batches import Damage
 from storage.segments.entries import SegmentEntry
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 from storage.segments.placeholders import placeholder
+from storage.segments.rolling import age_ms_max, append_limits, must_roll
 from storage.segments.segment import Segment
-from storage.segments.segment_list import age_ms_max, must_roll
-from storage.segments.slices import LogSlice
+from storage.segments.slices import FRESH_MS, LogSlice
+from storage.segments.write_queue import QueuedFile
 from storage.vfs import Buffer
 
 __all__ = ["Append", "Log", "LogConfig", "LogSlice", "TimestampType"]
 
 logger = logging.getLogger(__name__)
+
+_COPIED_BYTES_MAX = 512
+"""Copying such a batch costs less than finding out whether its buffer may be kept."""
 
 
 @dataclass(slots=True)
@@ -128,81 +134,101 @@ class Log(LocalLog):
         apply. Errors: those of `validate_batch`, of `ProducerState.check`, of `apply_rules`, and
         KAFKA_STORAGE_ERROR. `prepared`: the batch is validated, and the rules are applied.
         """
-        self.check_usable()
+        if not self.usable or checked.is_on:
+            self.check_usable()
         config = self.config
         header = prepared.header if prepared else validate_batch(batch, config, internal=internal)
-        marker: Marker | None = None
-        if header.producer_id >= 0:
-            if header.is_control:
-                marker = marker_of(batch, header)
-            elif (known := self._check_sequence(header, internal)) is not None:
-                append_time = -1
-                if config.timestamp_type is TimestampType.LOG_APPEND_TIME:
-                    append_time = known.timestamp
-                return Append(known.base_offset, known.last_offset, append_time, True)
-        if not internal:
-            batch = (
-                prepared.result() if prepared else apply_rules(batch, header, config, timestamp_ms)
-            )
+        if header.attributes & CONTROL_BIT:
+            return self._append_marker(batch, header, leader_epoch, timestamp_ms)
+        try:
+            known = self.producers.check(header, is_coordinators=internal)
+        except ProtocolError as error:
+            if not self._is_excused(header, error):
+                raise
+            known = None
+        if known is not None:
+            is_stamped = config.timestamp_type is TimestampType.LOG_APPEND_TIME
+            append_time = known.timestamp if is_stamped else -1
+            return Append(known.base_offset, known.last_offset, append_time, True)
+        if prepared:
+            batch = prepared.result()
+        elif not internal:
+            batch = apply_rules(batch, header, config, timestamp_ms)
+        return self._append_own(batch, header, None, leader_epoch, timestamp_ms)
+
+    def _append_marker(
+        self, batch: memoryview, header: BatchHeader, leader_epoch: int, timestamp_ms: int
+    ) -> Append:
+        marker = marker_of(batch, header)
+        appended = self._append_own(batch, header, marker, leader_epoch, timestamp_ms)
+        appended.is_abort = is_abort(marker)
+        return appended
+
+    def _append_own(
+        self,
+        batch: memoryview,
+        header: BatchHeader,
+        marker: Marker | None,
+        leader_epoch: int,
+        timestamp_ms: int,
+    ) -> Append:
+        """Assign offsets, leader epoch and time to an accepted batch, and append it."""
         self._reserve_space(len(batch))
-        base_offset = self.log_end_offset
-        patch_offset_and_epoch(batch, 0, base_offset=base_offset, leader_epoch=leader_epoch)
-        header.base_offset = base_offset
+        header.base_offset = self.log_end_offset
         header.leader_epoch = leader_epoch
+        patch_offset_and_epoch(batch, 0, base_offset=header.base_offset, leader_epoch=leader_epoch)
         append_time = -1
-        if config.timestamp_type is TimestampType.LOG_APPEND_TIME:
+        if self.config.timestamp_type is TimestampType.LOG_APPEND_TIME:
             append_time = timestamp_ms
             patch_log_append_time(batch, 0, header, timestamp_ms)
-        if must_roll(self._segments.active, header, config, self.key, timestamp_ms):
-            self._roll(timestamp_ms)
-        data, end_offset = lasting(batch), base_offset + header.last_offset_delta + 1
-        self._write(data, end_offset)
-        self._note(((0, header, marker),), header.size, timestamp_ms)
-        if not self.directory.writer.is_running:
-            self._submit()
-        return Append(
-            base_offset,
-            end_offset - 1,
-            append_time,
-            False,
-            data,
-            marker is not None and is_abort(marker),
-        )
+        data = batch.tobytes() if len(batch) <= _COPIED_BYTES_MAX else lasting(batch)
+        self._append(data, ((0, header, marker),), timestamp_ms)
+        return Append(header.base_offset, self.log_end_offset - 1, append_time, False, data)
 
     @no_pauses
-    def append_as_follower(self, batches: memoryview) -> None:
+    def append_as_follower(self, batches: memoryview, timestamp_ms: int | None = None) -> None:
         """Append whole batches from the leader as they are; all are checked before any is written.
 
         The caller must not change `batches` afterwards. Offsets may leave gaps where the leader's
         log was compacted. The first batch of a log without records may begin below its start: see
-        `_begin_with`.
+        `_begin_with`. A caller with many appends reads the clock once, and passes `timestamp_ms`.
 
         OFFSET_OUT_OF_RANGE: a batch that begins below the log end or the batch before it.
         CORRUPT_MESSAGE: a torn batch, a wrong CRC, or a leader epoch that falls.
         """
-        self.check_usable()
-        # An epoch of ours that got no records is not in the leader's log.
-        self.epochs.truncate_to(self.log_end_offset)
+        if not self.usable or checked.is_on:
+            self.check_usable()
+        if self.epochs.newest_offset >= self.log_end_offset:
+            self.forget_empty_epoch()
+        if self.log_start_offset == self.log_end_offset:
+            self._append_first_copies(batches, timestamp_ms)
+        elif batches:
+            leader_epoch = self.epochs.newest_epoch
+            found = check_replicated(batches, self.log_end_offset, leader_epoch, self._name)
+            self._reserve_space(len(batches))
+            self._append_copies(batches, found, timestamp_ms)
+
+    def _append_first_copies(self, data: memoryview, timestamp_ms: int | None) -> None:
+        if not (batches := check_replicated(data, 0, -1, self._name)):
+            return
         start_offset, deleted_below = self.log_start_offset, self.deleted_below
-        is_empty = start_offset == self.log_end_offset
-        newest = None if is_empty else self.epochs.latest()
-        checked = check_replicated(
-            batches,
-            0 if is_empty else self.log_end_offset,
-            -1 if newest is None else newest,
-            self._name,
-        )
-        self._reserve_space(len(batches))
-        if is_empty and checked:
-            self._begin_with(checked[0][1])
+        self._reserve_space(len(data))
+        self._begin_with(batches[0][1])
         try:
-            self._append_checked(batches, checked)
-            if not self.directory.writer.is_running:
-                self._submit()
-        finally:
-            if is_empty:  # `_begin_with` may have begun the log anew
-                self._move_start(min(start_offset, self.log_end_offset))
-                self.deleted_below = min(deleted_below, self.log_start_offset)
+            self._append_copies(data, batches, timestamp_ms)
+        finally:  # `_begin_with` may have begun the log anew
+            self._move_start(min(start_offset, self.log_end_offset))
+            self.deleted_below = min(deleted_below, self.log_start_offset)
+
+    def _append_copies(
+        self, data: memoryview, batches: Sequence[CheckedBatch], timestamp_ms: int | None
+    ) -> None:
+        if self.config.compacts and (gap := _last_gap_end(self.log_end_offset, batches)):
+            edit = partial(Manifest.with_gap, gap_offset=gap)
+            self.writes.add(partial(self.recorder.try_change, edit, is_durable=False))
+        # A small part of a large message is copied, or it would keep all of it in memory.
+        kept = data.tobytes() if 2 * len(data) < memoryview(data.obj).nbytes else data
+        self._append(kept, batches, timestamp_ms or self.clock.timestamp_ms())
 
     @no_pauses
     def append_placeholder(self, end_offset: int, leader_epoch: int) -> None:
@@ -220,51 +246,16 @@ class Log(LocalLog):
         header = read_header(data)
         self._reserve_space(len(data))
         self._take_snapshot()  # for the replay after the repair
-        if must_roll(self._segments.active, header, self.config, self.key, timestamp_ms):
-            self._roll(timestamp_ms)
-        segment = self._segments.active
+        segment = self._segment_for(header, timestamp_ms)
         damage = Damage(offset, end_offset, segment.size, len(data), "the leader's copy is damaged")
-        self._write(data, end_offset)
-        self._note(((0, header, None),), len(data), timestamp_ms)
+        self._write(
+            segment.queued(self.writes), data, ((0, header, None),), end_offset, timestamp_ms
+        )
         segment.note_damage(damage)
         unreplayed = Unreplayed(offset, end_offset, self.producers.first_open_offset())
         self.damage.knows_producers = False
         self.damage.note_unreplayed([unreplayed], is_local=False)
         self._roll_empty(timestamp_ms)  # the repair then only has to continue the file
-
-    def _append_checked(
-        self, batches: memoryview, checked: list[tuple[int, BatchHeader, Marker | None]]
-    ) -> None:
-        """Write as many batches at a time as the active segment has room for."""
-        timestamp_ms = self.clock.timestamp_ms()
-        config = self.config
-        if config.compacts and (gap := _last_gap_end(self.log_end_offset, (c[1] for c in checked))):
-            edit = partial(Manifest.with_gap, gap_offset=gap)
-            self.writes.add(partial(self.recorder.try_change, edit, is_durable=False))
-        first = 0
-        while first < len(checked):
-            start, header, _ = checked[first]
-            if must_roll(self._segments.active, header, config, self.key, timestamp_ms):
-                self._roll(timestamp_ms)
-            segment = self._segments.active
-            last = first + 1
-            end = start + header.size
-            end_max = start + config.segment_bytes - segment.size
-            offset_max = segment.base_offset + RELATIVE_OFFSET_MAX
-            if len(batches) <= end_max and checked[-1][1].last_offset <= offset_max:
-                last, end = len(checked), len(batches)
-            while last < len(checked):
-                header = checked[last][1]
-                if end + header.size > end_max or header.last_offset > offset_max:
-                    break
-                end += header.size
-                last += 1
-            data = batches[start:end]
-            # A small part of a large message is copied, or it would keep all of it in memory.
-            is_small = 2 * len(data) < memoryview(data.obj).nbytes
-            self._write(data.tobytes() if is_small else data, checked[last - 1][1].next_offset)
-            self._note(checked[first:last], end - start, timestamp_ms)
-            first = last
 
     def _begin_with(self, header: BatchHeader) -> None:
         """Make a log without records ready for its first batch, which is the leader's.
@@ -287,25 +278,20 @@ class Log(LocalLog):
         if is_older or header.base_offset < end_offset:
             self.reset_to(min(header.base_offset, end_offset), start_stays=True)
 
-    def _check_sequence(self, header: BatchHeader, internal: bool) -> AppendedBatch | None:
-        """See `ProducerState.check`.
+    def _is_excused(self, header: BatchHeader, error: ProtocolError) -> bool:
+        """Whether damage explains why the producer state has refused a batch with `error`.
 
         On a full disk a gap is not the producer's fault: the broker refused the batch before. If
         the client received OUT_OF_ORDER_SEQUENCE_NUMBER, it would begin a new epoch and send the
         batches that it is not sure of twice.
         """
-        try:
-            return self.producers.check(header, is_coordinators=internal)
-        except ProtocolError as error:
-            free_space = self.directory.free_space
-            if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
-                if free_space.full:
-                    raise free_space.error() from error
-                if self.directory.writer.is_behind:
-                    raise self._overloaded() from error
-                if self._is_gap_unreplayed(header):
-                    return None
-            raise
+        if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
+            if self.directory.free_space.full:
+                raise self.directory.free_space.error() from error
+            if self.directory.writer.is_behind:
+                raise self._overloaded() from error
+            return self._is_gap_unreplayed(header)
+        return False
 
     def _is_gap_unreplayed(self, header: BatchHeader) -> bool:
         """Whether the sequences that a producer has skipped may lie in unreplayed ranges."""
@@ -330,47 +316,105 @@ class Log(LocalLog):
         is too far behind."""
         if self.directory.writer.is_overloaded:
             raise self._overloaded()
-        free_space = self.directory.free_space
-        free_space.left -= size
-        if free_space.left < 0:
+        self.directory.free_space.left -= size
+        if self.directory.free_space.left < 0:
             try:
-                free_space.look_again(size)
+                self.directory.free_space.look_again(size)
             except OSError as error:
                 self._disk_failed(error)
 
-    def _note(
+    def _append(self, data: Buffer, batches: Sequence[CheckedBatch], timestamp_ms: int) -> None:
+        """Append checked batches, the leader's and the follower's alike."""
+        active, last = self._segments.active, batches[-1][1]
+        end_offset = last.base_offset + last.last_offset_delta + 1
+        if checked.is_on and active.limits is not None:
+            checked.compare(self._name, active.limits, append_limits(active, self.config, self.key))
+        if (
+            (limits := active.limits) is not None
+            and active.size + len(data) <= limits.size
+            and end_offset <= limits.end_offset
+            and 0 <= batches[0][1].max_timestamp <= limits.timestamp
+        ):
+            self._write(limits.file, data, batches, end_offset, timestamp_ms)
+        else:
+            self._write_and_roll(memoryview(data), batches, timestamp_ms)
+        if self.directory.writer.is_running:
+            self.directory.writer.submit_append(self, len(data))
+        else:
+            self._submit()
+
+    def _write_and_roll(
+        self, data: memoryview, batches: Sequence[CheckedBatch], timestamp_ms: int
+    ) -> None:
+        """Write as many batches at a time as a segment has room for, and compute its limits."""
+        first = 0
+        while first < len(batches):
+            start, header, _ = batches[first]
+            active = self._segment_for(header, timestamp_ms)
+            end_max = start + self.config.segment_bytes - active.size
+            offset_max = active.base_offset + RELATIVE_OFFSET_MAX
+            last = first
+            while last + 1 < len(batches) and _ends_within(batches[last + 1], end_max, offset_max):
+                last += 1
+            position, header, _ = batches[last]
+            part, file = data[start : position + header.size], active.queued(self.writes)
+            self._write(file, part, batches[first : last + 1], header.next_offset, timestamp_ms)
+            active.limits = append_limits(active, self.config, self.key)
+            first = last + 1
+        self.on_change(self)
+
+    def _segment_for(self, header: BatchHeader, timestamp_ms: int) -> Segment:
+        """Return the active segment, after a roll if the batch needs one."""
+        if must_roll(self._segments.active, header, self.config, self.key, timestamp_ms):
+            self._roll(timestamp_ms)
+        if not self._segments.active.size:
+            self._segments.active.created_ms = timestamp_ms
+        return self._segments.active
+
+    def _write(
         self,
-        batches: Sequence[tuple[int, BatchHeader, Marker | None]],
-        size: int,
+        file: QueuedFile,
+        data: Buffer,
+        batches: Sequence[CheckedBatch],
+        end_offset: int,
         timestamp_ms: int,
     ) -> None:
-        """Take into account the batches, of `size` bytes, that were written at the log end."""
-        segments, leader_epoch, replay = self._segments, -1, self.replay
-        if not replay.work:
-            replay.since_ms = self.clock.timestamp_ms()
-        replay.work += len(batches) + size // BYTES_PER_BATCH
-        if not segments.active.size:
-            segments.active.created_ms = timestamp_ms
-        segments.active.modified_ms = timestamp_ms
+        """Queue batches for `file`, the active segment's, and note them in the memory."""
+        # First the queue and last the log end: a flush in another thread relies on this order.
+        self.writes.append(file, self._segments.active.size, data, end_offset)
         for _, header, marker in batches:
-            segments.note(header, self.config.index_interval_bytes)
-            if header.leader_epoch > leader_epoch:
-                self.epochs.assign(leader_epoch := header.leader_epoch, header.base_offset)
-            if header.producer_id >= 0:
-                aborted = note_batch(self.producers, header, marker, timestamp_ms)
-                if header.is_transactional:
-                    self.skipped.note(header, is_abort=is_abort(marker))
-                if aborted is not None:
-                    segments.active.transactions.append(aborted)
-        self.log_end_offset = next_offset = segments.active.next_offset
-        snapshots = self._snapshots
-        snapshots.bytes_since += size
-        if (
-            snapshots.bytes_since > INTERVAL_BYTES
-            and self.damage.replay_offset is None
-            and snapshots.maybe_take(self.producers, next_offset)
-        ):
-            snapshots.drop_old(self.recovery_point, segments.base_offsets)
+            self._segments.note(header, self.config.index_interval_bytes)
+            if header.leader_epoch != self.epochs.newest_epoch and header.leader_epoch >= 0:
+                self.epochs.assign(header.leader_epoch, header.base_offset)
+                self.on_change(self)
+            if header.attributes & (TRANSACTIONAL_BIT | CONTROL_BIT):
+                self._note_transactional(header, marker, timestamp_ms)
+            elif header.producer_id >= 0:
+                self.producers.update(header, timestamp_ms)
+        if (now_ms := self.clock.now_ms()) - self._appends[0] > FRESH_MS // 2:
+            self._earlier_appends, self._appends = self._appends, (now_ms, self.log_end_offset)
+        self.log_end_offset = end_offset
+        self._segments.active.modified_ms = timestamp_ms
+        self.on_change(self)
+        if not self.replay.work:
+            self.replay.since_ms = self.clock.timestamp_ms()
+        self.replay.work += len(batches) + len(data) // BYTES_PER_BATCH
+        self._snapshots.bytes_since += len(data)
+        if self._snapshots.bytes_since > INTERVAL_BYTES:
+            self._take_periodic_snapshot()
+
+    def _note_transactional(
+        self, header: BatchHeader, marker: Marker | None, timestamp_ms: int
+    ) -> None:
+        if (aborted := note_batch(self.producers, header, marker, timestamp_ms)) is not None:
+            self._segments.active.transactions.append(aborted)
+        if header.producer_id >= 0 and header.attributes & TRANSACTIONAL_BIT:
+            self.skipped.note(header, is_abort=is_abort(marker))
+
+    def _take_periodic_snapshot(self) -> None:
+        is_certain = self.damage.replay_offset is None
+        if is_certain and self._snapshots.maybe_take(self.producers, self.log_end_offset):
+            self._snapshots.drop_old(self.recovery_point, self._segments.base_offsets)
 
     def note_high_watermark(self, offset: int) -> None:
         """Retention and compaction obey it at once, and the next checkpoint saves it."""
@@ -558,7 +602,7 @@ class Log(LocalLog):
         The copy takes over what batches do not say: epochs without records, and producers whose
         batches are gone. Until `note_moved` it counts no more as synced than `log` did.
         """
-        self.config = self._segments.active.expected.config = log.config
+        self.configure(log.config)
         self.epochs.clear()
         for leader_epoch, start_offset in log.epochs.entries:
             self.epochs.assign(leader_epoch, start_offset)
@@ -574,10 +618,15 @@ class Log(LocalLog):
         self._durability.sync_also = None
 
 
-def _last_gap_end(offset: int, headers: Iterable[BatchHeader]) -> int:
+def _ends_within(batch: CheckedBatch, end_max: int, offset_max: int) -> bool:
+    position, header, _ = batch
+    return position + header.size <= end_max and header.last_offset <= offset_max
+
+
+def _last_gap_end(offset: int, batches: Iterable[CheckedBatch]) -> int:
     """Where the last gap ends (exclusive) if these batches follow `offset`. 0 if there is none."""
     end_offset = 0
-    for header in headers:
+    for _, header, _ in batches:
         if header.base_offset > offset:
             end_offset = header.base_offset
         offset = header.next_offset

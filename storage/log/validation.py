@@ -7,6 +7,8 @@ any byte of the batch is changed.
 
 from __future__ import annotations
 
+from typing import TypeAlias
+
 from crc32c import crc32c
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -25,6 +27,9 @@ from ottla.record.batch import (
 from ottla.record.compression import Compression
 from storage.config import LogConfig
 from storage.producers.markers import Marker, read_marker
+
+CheckedBatch: TypeAlias = tuple[int, BatchHeader, Marker | None]
+"""The position of a batch in its buffer, its header, and the marker in it."""
 
 _CODEC_MAX = max(Compression)
 _BROKERS_BITS = CONTROL_BIT | LOG_APPEND_TIME_BIT | DELETE_HORIZON_BIT
@@ -50,16 +55,9 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
         other_magic = len(batch) > MAGIC_POSITION and batch[MAGIC_POSITION] != MAGIC
         code = ErrorCode.INVALID_RECORD if other_magic else ErrorCode.CORRUPT_MESSAGE
         raise ProtocolError(code, str(error)) from error
-    size = len(batch)
-    if header.size != size:
-        if header.size > size:
-            raise ProtocolError(
-                ErrorCode.CORRUPT_MESSAGE, f"received {size} of the {header.size} bytes of a batch"
-            )
-        raise ProtocolError(
-            ErrorCode.INVALID_RECORD, "a partition's records must be exactly one batch"
-        )
-    check_size(size, config)
+    if header.size != len(batch):
+        raise _not_one_batch(header, len(batch))
+    check_size(header.size, config)
     if crc32c(batch[ATTRIBUTES_POSITION:]) != header.crc:
         raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, "the CRC of a batch is wrong")
     count = header.record_count
@@ -76,20 +74,36 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
         )
     if not internal and attributes & _BROKERS_BITS:
         raise _not_a_clients(attributes)
-    if header.producer_id >= 0:
-        # The transactional batches of a coordinator belong to no producer, and have no sequence.
-        needs_sequence = not attributes & CONTROL_BIT and not (
-            internal and attributes & TRANSACTIONAL_BIT
-        )
-        if header.producer_epoch < 0 or (needs_sequence and header.base_sequence < 0):
-            raise ProtocolError(
-                ErrorCode.INVALID_RECORD,
-                f"producer {header.producer_id} sent sequence {header.base_sequence} "
-                f"of epoch {header.producer_epoch}",
-            )
-    elif attributes & TRANSACTIONAL_BIT:
-        raise ProtocolError(ErrorCode.INVALID_RECORD, "a transactional batch without producer id")
+    if header.producer_id < 0 or header.producer_epoch < 0 or header.base_sequence < 0:
+        _check_without_sequence(header, internal=internal)
     return header
+
+
+def _check_without_sequence(header: BatchHeader, *, internal: bool) -> None:
+    if header.producer_id < 0:
+        if header.attributes & TRANSACTIONAL_BIT:
+            raise ProtocolError(
+                ErrorCode.INVALID_RECORD, "a transactional batch without producer id"
+            )
+        return
+    # The transactional batches of a coordinator belong to no producer, and have no sequence.
+    needs_none = header.is_control or (internal and header.is_transactional)
+    if header.producer_epoch < 0 or not needs_none:
+        raise ProtocolError(
+            ErrorCode.INVALID_RECORD,
+            f"producer {header.producer_id} sent sequence {header.base_sequence} "
+            f"of epoch {header.producer_epoch}",
+        )
+
+
+def _not_one_batch(header: BatchHeader, size: int) -> ProtocolError:
+    if header.size > size:
+        return ProtocolError(
+            ErrorCode.CORRUPT_MESSAGE, f"received {size} of the {header.size} bytes of a batch"
+        )
+    return ProtocolError(
+        ErrorCode.INVALID_RECORD, "a partition's records must be exactly one batch"
+    )
 
 
 def _not_a_clients(attributes: int) -> ProtocolError:
@@ -133,8 +147,8 @@ def marker_of(batch: memoryview, header: BatchHeader) -> Marker | None:
 
 def check_replicated(
     batches: memoryview, expected_offset: int, leader_epoch: int, name: str
-) -> list[tuple[int, BatchHeader, Marker | None]]:
-    """Check batches from the leader. Returns (position, header, marker) for each.
+) -> list[CheckedBatch]:
+    """Check batches from the leader.
 
     `expected_offset` is the log end. `leader_epoch` is the newest epoch in the log, or -1 if there
     is none. Offsets may have gaps, since the leader's log may be compacted.

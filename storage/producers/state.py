@@ -29,12 +29,12 @@ from __future__ import annotations
 from collections import OrderedDict, deque
 from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from struct import Struct
 from struct import error as struct_error
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from ottla.record.batch import BatchHeader
+from ottla.record.batch import TRANSACTIONAL_BIT, BatchHeader
 
 BATCHES_KEPT = 5
 MIRRORED_ID_MIN = 1 << 48  # controllers allocate ids from 0 on
@@ -52,6 +52,8 @@ _BATCH = Struct(">iiqqq")
 _COUNT = Struct(">I")
 _DECIDED = Struct(">qq")
 
+_kept_fields = attrgetter("base_sequence", "last_offset_delta", "base_offset", "max_timestamp")
+
 
 @dataclass(slots=True)
 class AppendedBatch:
@@ -68,8 +70,8 @@ class Producer:
     """The state of one producer id."""
 
     __slots__ = (
-        "batches",
         "coordinator_epoch",
+        "kept",
         "producer_epoch",
         "seen_ms",
         "transaction_first_offset",
@@ -80,12 +82,31 @@ class Producer:
         self.coordinator_epoch = _NONE
         self.seen_ms = seen_ms
         self.transaction_first_offset: int | None = None
-        self.batches: list[AppendedBatch] = []  # an empty deque alone takes 600 bytes
+        self.kept: tuple[tuple[int, int, int, int], ...] = ()
+        """The `_kept_fields` of the last batches, oldest first."""
+
+    @property
+    def batches(self) -> list[AppendedBatch]:
+        return [
+            AppendedBatch(first, (first + delta) & _SEQUENCE_MAX, offset, offset + delta, timestamp)
+            for first, delta, offset, timestamp in self.kept
+        ]
 
     @property
     def last_sequence(self) -> int:
         """Return the newest batch's last sequence, or -1 before the first batch of an epoch."""
-        return self.batches[-1].last_sequence if self.batches else _NONE
+        if not self.kept:
+            return _NONE
+        first, delta, _, _ = self.kept[-1]
+        return (first + delta) & _SEQUENCE_MAX
+
+    @property
+    def last_offset(self) -> int | None:
+        """The last offset of the newest batch."""
+        if not self.kept:
+            return None
+        _, delta, offset, _ = self.kept[-1]
+        return offset + delta
 
 
 class ProducerState:
@@ -117,8 +138,7 @@ class ProducerState:
     def last_batches(self) -> Iterator[tuple[int, int | None, int]]:
         """Yield (producer id, last offset of the newest data batch, producer epoch) of each."""
         for producer_id, producer in self._producers.items():
-            last_offset = producer.batches[-1].last_offset if producer.batches else None
-            yield producer_id, last_offset, producer.producer_epoch
+            yield producer_id, producer.last_offset, producer.producer_epoch
 
     def items(self) -> Iterable[tuple[int, Producer]]:
         """Return (producer id, producer) for each one. Do not keep the result across a change."""
@@ -150,20 +170,18 @@ class ProducerState:
             if first != 0:
                 raise _out_of_order(header, "a new producer epoch begins with sequence 0")
             return None
-        if not header.is_transactional and producer.transaction_first_offset is not None:
+        if producer.transaction_first_offset is not None and not header.is_transactional:
             raise ProtocolError(
                 ErrorCode.INVALID_TXN_STATE,
                 f"producer {header.producer_id} has an open transaction",
             )
-        batches = producer.batches
-        last = batches[-1].last_sequence if batches else _NONE
-        if first == last + 1 or (first == 0 and last == _SEQUENCE_MAX):
+        if first == (producer.last_sequence + 1) & _SEQUENCE_MAX:
             return None
         last_sequence = header.last_sequence
-        for batch in batches:
+        for batch in producer.batches:
             if batch.first_sequence == first and batch.last_sequence == last_sequence:
                 return batch
-        raise _out_of_order(header, f"sequence {last} was the last")
+        raise _out_of_order(header, f"sequence {producer.last_sequence} was the last")
 
     def check_marker(
         self, producer_id: int, producer_epoch: int, coordinator_epoch: int, *, is_bumped: bool
@@ -206,35 +224,24 @@ class ProducerState:
         sequence. For such a batch, only the transaction is noted.
         """
         producer = self._producers.get(header.producer_id)
-        if producer is None:
-            producer = self._producers[header.producer_id] = Producer(
-                header.producer_epoch, seen_ms
-            )
-        elif header.producer_epoch != producer.producer_epoch:
-            producer.producer_epoch = header.producer_epoch
-            producer.batches.clear()
+        if producer is None or header.producer_epoch != producer.producer_epoch:
+            producer = self._begin_epoch(header.producer_id, header.producer_epoch)
         producer.seen_ms = seen_ms
         if self._changed is not None:
             self._changed[header.producer_id] = producer
         if header.base_sequence != _NONE:
-            last_offset = header.base_offset + header.last_offset_delta
-            producer.batches.append(
-                AppendedBatch(
-                    header.base_sequence,
-                    header.last_sequence,
-                    header.base_offset,
-                    last_offset,
-                    header.max_timestamp,
-                )
-            )
-            if len(producer.batches) > BATCHES_KEPT:
-                del producer.batches[0]
-        if header.is_transactional and producer.transaction_first_offset is None:
+            producer.kept = (*producer.kept[1 - BATCHES_KEPT :], _kept_fields(header))
+        if header.attributes & TRANSACTIONAL_BIT and producer.transaction_first_offset is None:
             producer.transaction_first_offset = header.base_offset
             self._open[header.producer_id] = header.base_offset
             self.has_transactions = True
         if header.producer_id >= MIRRORED_ID_MIN:
             self._note_derived(header.producer_id)
+
+    def _begin_epoch(self, producer_id: int, producer_epoch: int) -> Producer:
+        producer = self._producers.setdefault(producer_id, Producer(producer_epoch, 0))
+        producer.producer_epoch, producer.kept = producer_epoch, ()
+        return producer
 
     def _note_derived(self, producer_id: int) -> None:
         self._derived[producer_id] = None
@@ -257,11 +264,8 @@ class ProducerState:
         Returns the first offset of the transaction that the marker ends, or None if none was open.
         """
         producer = self._producers.get(producer_id)
-        if producer is None:
-            producer = self._producers[producer_id] = Producer(producer_epoch, seen_ms)
-        elif producer_epoch != producer.producer_epoch:
-            producer.producer_epoch = producer_epoch
-            producer.batches.clear()
+        if producer is None or producer_epoch != producer.producer_epoch:
+            producer = self._begin_epoch(producer_id, producer_epoch)
         producer.seen_ms = seen_ms
         if self._changed is not None:
             self._changed[producer_id] = producer
@@ -331,6 +335,10 @@ class ProducerState:
             self.forget(producer_id)
         return len(late)
 
+    def oldest_seen_ms(self) -> int | None:
+        """When the producer that is idle for the longest time last wrote. None without any."""
+        return min(map(attrgetter("seen_ms"), self._producers.values()), default=None)
+
     def forget(self, producer_id: int) -> None:
         """Forget a producer that has no open transaction."""
         del self._producers[producer_id]
@@ -388,13 +396,14 @@ class ProducerState:
             if first_offset >= 0:
                 producer.transaction_first_offset = first_offset
             for _ in range(batch_count):
-                producer.batches.append(AppendedBatch(*_BATCH.unpack_from(data, position)))
+                first, _, offset, last_offset, timestamp = _BATCH.unpack_from(data, position)
+                producer.kept += ((first, last_offset - offset, offset, timestamp),)
                 position += _BATCH.size
         state._open = dict(_by_first_offset(state._producers))
         derived = [
-            (producer.batches[-1].last_offset, producer_id)
+            (producer.last_offset, producer_id)
             for producer_id, producer in state._producers.items()
-            if producer_id >= MIRRORED_ID_MIN and producer.batches
+            if producer_id >= MIRRORED_ID_MIN and producer.kept
         ]
         state._derived = OrderedDict((producer_id, None) for _, producer_id in sorted(derived))
         (decided_count,) = _COUNT.unpack_from(data, position)
@@ -430,16 +439,11 @@ def _encode(producers: Iterable[tuple[int, Producer]]) -> bytearray:
             producer.coordinator_epoch,
             producer.seen_ms,
             _NONE if first_offset is None else first_offset,
-            len(producer.batches),
+            len(producer.kept),
         )
-        for batch in producer.batches:
-            out += _BATCH.pack(
-                batch.first_sequence,
-                batch.last_sequence,
-                batch.base_offset,
-                batch.last_offset,
-                batch.timestamp,
-            )
+        for first, delta, offset, timestamp in producer.kept:
+            last = (first + delta) & _SEQUENCE_MAX
+            out += _BATCH.pack(first, last, offset, offset + delta, timestamp)
     return out
 
 

@@ -59,6 +59,32 @@ class Content(NamedTuple):
 NO_BATCHES: Final = Content()
 
 
+class GrowingContent:
+    """A `Content` and the batches after it. Adding a batch creates no object."""
+
+    __slots__ = ("_before", "_digest", "_last", "_size")
+
+    def __init__(self, before: Content | None) -> None:
+        self._before = before
+        self._size = 0
+        self._digest = 0
+        self._last: BatchHeader | None = None
+
+    def add(self, batch: BatchHeader) -> None:
+        """Add a batch that is not the segment's first. Its header must not change afterwards."""
+        fields = _FIELDS.pack(batch.base_offset, batch.size, batch.leader_epoch, batch.crc)
+        self._digest += crc32c(fields)
+        self._size += batch.size
+        self._last = batch
+
+    def total(self) -> Content | None:
+        before, last = self._before, self._last
+        if before is None or last is None:
+            return before
+        digest = (before.digest + self._digest) & _MASK
+        return Content(before.size + self._size, digest, before.first_crc, last.crc, last.size)
+
+
 class TransactionSum(NamedTuple):
     """The size and the CRC-32C of a segment's index of aborted transactions."""
 

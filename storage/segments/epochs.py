@@ -19,13 +19,19 @@ from ottla.core.checks import check
 class LeaderEpochCache:
     """The leader epochs of one log."""
 
-    __slots__ = ("entries",)
+    __slots__ = ("entries", "newest_epoch", "newest_offset")
 
     def __init__(self, entries: Iterable[tuple[int, int]] = ()) -> None:
         self.entries: tuple[tuple[int, int], ...] = ()
         """(leader epoch, start offset), oldest first. A thread may keep this value."""
+        self.newest_epoch = self.newest_offset = -1
+        """The last entry, for appends to compare with. Without one, both are below any other."""
         for leader_epoch, start_offset in entries:
             self.assign(leader_epoch, start_offset)
+
+    def _set(self, entries: tuple[tuple[int, int], ...]) -> None:
+        self.entries = entries
+        self.newest_epoch, self.newest_offset = entries[-1] if entries else (-1, -1)
 
     def assign(self, leader_epoch: int, start_offset: int) -> None:
         """Note that the records from `start_offset` on belong to `leader_epoch`.
@@ -45,8 +51,8 @@ class LeaderEpochCache:
                 newest=self.entries[-1],
             )
             if start_offset == newest_start:
-                self.entries = self.entries[:-1]
-        self.entries += ((leader_epoch, start_offset),)
+                self._set(self.entries[:-1])
+        self._set((*self.entries, (leader_epoch, start_offset)))
 
     def correct(self, leader_epoch: int, base_offset: int, end_offset: int) -> None:
         """Note the epoch of a repaired batch. It lies between those of the intact neighbours."""
@@ -63,7 +69,7 @@ class LeaderEpochCache:
         Each becomes the lowest fitting epoch that differs by one bit, or else the one before it.
         """
         wrong = [entry for entry in self.entries if entry[0] > leader_epoch_max]
-        self.entries = self.entries[: len(self.entries) - len(wrong)]
+        self._set(self.entries[: len(self.entries) - len(wrong)])
         for claimed, start_offset in wrong:
             lowest = self.latest() or 0
             near = (claimed ^ 1 << bit for bit in range(31))
@@ -101,12 +107,12 @@ class LeaderEpochCache:
     def truncate_to(self, offset: int) -> None:
         """Drop the entries that start at or above `offset`, which is the new log end."""
         while self.entries and self.entries[-1][1] >= offset:
-            self.entries = self.entries[:-1]
+            self._set(self.entries[:-1])
 
     def forget_below(self, log_start_offset: int) -> None:
         """Drop the epochs that end at or below `log_start_offset`, but never the newest one."""
         while len(self.entries) > 1 and self.entries[1][1] <= log_start_offset:
-            self.entries = self.entries[1:]
+            self._set(self.entries[1:])
 
     def clear(self) -> None:
-        self.entries = ()
+        self._set(())

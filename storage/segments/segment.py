@@ -37,7 +37,7 @@ from storage.segments.checked_batches import (
     Suspicion,
     Walk,
 )
-from storage.segments.entries import NO_BATCHES, Content, SegmentEntry, digest_of
+from storage.segments.entries import NO_BATCHES, Content, GrowingContent, SegmentEntry, digest_of
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import (
     RELATIVE_OFFSET_MAX,
@@ -83,10 +83,26 @@ class Expected:
 _ANYTHING = Expected()
 
 
+@dataclass(frozen=True, slots=True)
+class AppendLimits:
+    """Batches within these limits (all inclusive) join the active segment without a further check.
+
+    `append_limits` computes them (rolling.py). Whatever changes one of its inputs, except for an
+    append within the limits, sets `Segment.limits` to None.
+    """
+
+    file: QueuedFile
+    size: int
+    end_offset: int
+    timestamp: int
+    index_bytes: int
+
+
 class Segment:
     """The offsets from `base_offset` (inclusive) to `next_offset` (exclusive), in `size` bytes."""
 
     __slots__ = (
+        "_content",
         "_file",
         "_indexes",
         "_synced_size",
@@ -94,7 +110,6 @@ class Segment:
         "_vfs",
         "base_offset",
         "changes",
-        "content",
         "created_ms",
         "damage",
         "dirty",
@@ -104,6 +119,7 @@ class Segment:
         "has_unchecked_entries",
         "has_unindexed_damage",
         "last_slice_end",
+        "limits",
         "max_timestamp",
         "max_timestamp_offset",
         "modified_ms",
@@ -135,7 +151,8 @@ class Segment:
         self.base_offset = base_offset
         self.next_offset = next_offset
         self.size = size
-        self.content: Content | None = None  # what the file should hold; None: unknown
+        self._content = GrowingContent(None)
+        self.limits: AppendLimits | None = None  # None: the next append computes them
         self.scrubbed = Scrubbed()
         self.sealed = False
         self.dirty = False  # part of the segment is not synced
@@ -210,6 +227,15 @@ class Segment:
         return file
 
     @property
+    def content(self) -> Content | None:
+        """What the file should hold. None if that is unknown."""
+        return self._content.total()
+
+    @content.setter
+    def content(self, content: Content | None) -> None:
+        self._content = GrowingContent(content)
+
+    @property
     def first_batch(self) -> FirstBatch | None:
         """None if it is unknown, or may be damaged."""
         content = self.content
@@ -282,23 +308,26 @@ class Segment:
 
     def note(self, header: BatchHeader, index_interval_bytes: int) -> None:
         """Update sizes, offsets and indexes for the batch that begins at `size` in the file."""
-        position = self.size
-        last_offset = header.base_offset + header.last_offset_delta
+        self.next_offset = header.base_offset + header.last_offset_delta + 1
         if header.max_timestamp > self.max_timestamp:
             self.max_timestamp = header.max_timestamp
-            self.max_timestamp_offset = last_offset
-        if not position:
+            self.max_timestamp_offset = self.next_offset - 1
+        if self.size:
+            self._content.add(header)
+        else:
             self.first_timestamp = header.max_timestamp
+            self.content = None if self.content is None else self.content.plus(header)
         if self._unindexed_bytes > index_interval_bytes:
-            newest = self.max_timestamp, self.max_timestamp_offset
-            self._indexes.append(last_offset, position, newest)
-            self._unindexed_bytes = 0
-        if self.content is not None:
-            self.content = self.content.plus(header)
+            self._index_batch()
         self._unindexed_bytes += header.size
-        self.size = position + header.size
-        self.next_offset = last_offset + 1
+        self.size += header.size
         self.dirty = True
+
+    def _index_batch(self) -> None:
+        self._indexes.append(self.next_offset - 1, self.size, self._newest)
+        self._unindexed_bytes = 0
+        if self.limits is not None and self._indexes.is_full(self.limits.index_bytes):
+            self.limits = None
 
     def note_damage(self, damage: Damage) -> None:
         """The same for a damaged range."""
@@ -319,12 +348,16 @@ class Segment:
         """Whether the indexes are full, or the relative offsets too large, for another batch."""
         last_offset = header.base_offset + header.last_offset_delta
         too_far = last_offset - self.base_offset > RELATIVE_OFFSET_MAX
-        return too_far or self._indexes.is_full(config_index_bytes)
+        return too_far or self.has_full_indexes(config_index_bytes)
+
+    def has_full_indexes(self, bytes_max: int) -> bool:
+        return self._indexes.is_full(bytes_max)
 
     def seal(self) -> None:
         """End the appends to this segment, and add the last entry of the time index."""
         self._indexes.finish(self._newest)
         self.sealed = True
+        self.limits = None
         self.dirty = True
 
     # Damage
@@ -359,7 +392,7 @@ class Segment:
         self.damage = tuple(filter(None, (rest if one == damage else one for one in self.damage)))
         self.changes += 1
         if not damage.position:
-            self.first_timestamp = None
+            self.first_timestamp = self.limits = None
         if end > self.size:
             self.size = end
             if isinstance(self._file, QueuedFile):
@@ -561,6 +594,7 @@ class Segment:
             built.seal()
         self._indexes, self._unindexed_bytes = built._indexes, built._unindexed_bytes
         self.max_timestamp, self.max_timestamp_offset = built._newest
+        self.limits = None
         self.has_unchecked_entries = False
         self.content = self.content or built.content
         self.damage, self.has_unindexed_damage = built.damage, built.has_unindexed_damage
@@ -788,6 +822,7 @@ class Segment:
     def index_newest(self) -> None:
         """Add the largest timestamp so far to the time index, for `resume_indexes`."""
         self._indexes.finish(self._newest)
+        self.limits = None
 
     def save_indexes(self) -> bool:
         """Save the indexes of a segment that may still grow. Otherwise the same as `flush`."""

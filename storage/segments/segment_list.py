@@ -24,12 +24,8 @@ from functools import partial
 from itertools import takewhile
 from typing import TypeAlias
 
-from crc32c import crc32c
-
 from ottla.record.batch import BatchHeader
 from storage import names
-from storage.checkpoints.cache import LogKey
-from storage.config import LogConfig
 from storage.segments import search
 from storage.segments.checked_batches import Damage
 from storage.segments.cut_files import Keeper
@@ -123,13 +119,11 @@ class Segments:
 
     def note(self, header: BatchHeader, index_interval_bytes: int) -> None:
         """Update the active segment for a batch that was written at its end."""
-        active = self.active
-        active.note(header, index_interval_bytes)
-        offsets = self._boundary_offsets
-        offsets.append(active.next_offset)
-        self._boundary_positions.append(active.size)
-        if len(offsets) > _BOUNDARIES_MAX:
-            del offsets[: _BOUNDARIES_MAX // 2]
+        self.active.note(header, index_interval_bytes)
+        self._boundary_offsets.append(self.active.next_offset)
+        self._boundary_positions.append(self.active.size)
+        if len(self._boundary_offsets) > _BOUNDARIES_MAX:
+            del self._boundary_offsets[: _BOUNDARIES_MAX // 2]
             del self._boundary_positions[: _BOUNDARIES_MAX // 2]
 
     def roll(self, timestamp_ms: int) -> bool:
@@ -376,6 +370,7 @@ class Segments:
         for segment in self._segments:
             segment.removed = True  # a flush under way must not miss files that are renamed now
             segment.sealed, segment.dirty = True, False
+            segment.limits = None
             segment.drop_files()
 
     def _take_out(self, segment: Segment, unlink_ms: int) -> None:
@@ -410,57 +405,3 @@ def _note_open(open_segments: OpenSegments, owner: weakref.ref[Segments], segmen
     open_segments.add(
         segment.path, lambda: (segments := owner()) is None or segments.close_files(base_offset)
     )
-
-
-# Decides when a log starts a segment (`segment.bytes`, `segment.ms`, `segment.index.bytes`).
-
-
-def must_roll(
-    active: Segment, header: BatchHeader, config: LogConfig, key: LogKey, timestamp_ms: int
-) -> bool:
-    """Whether the batch with `header` starts a new segment instead of joining the `active` one.
-
-    An empty segment accepts any batch unless it is sealed. `timestamp_ms` is the time of the
-    append.
-    """
-    return active.sealed or (
-        active.size > 0
-        and (
-            active.size + header.size > config.segment_bytes
-            or active.size >= config.roll_bytes
-            or _is_old(active, header, config, key, timestamp_ms)
-            or active.is_full(header, config.segment_index_bytes)
-        )
-    )
-
-
-def age_ms_max(active: Segment, config: LogConfig, key: LogKey) -> int:
-    """How long after its first batch a segment accepts batches (inclusive)."""
-    limit_ms = config.segment_ms
-    if config.segment_jitter_ms:
-        # The jitter is not random: it survives a restart, and it differs between logs.
-        spread = crc32c(key.encode() + active.base_offset.to_bytes(8, "big"))
-        limit_ms -= spread % (min(config.segment_jitter_ms, limit_ms) + 1)
-    if config.compacts:  # compaction never reads the active segment, so it must roll
-        limit_ms = min(limit_ms, config.max_compaction_lag_ms)
-    return limit_ms
-
-
-def _is_old(
-    active: Segment, header: BatchHeader, config: LogConfig, key: LogKey, timestamp_ms: int
-) -> bool:
-    """Whether the first batch of the segment is too old to share the segment with this batch.
-
-    As in Kafka, the timestamps of the records decide. Old data that is written again is therefore
-    split into segments as before, and retention by time can delete whole segments of it.
-    """
-    limit_ms = config.segment_ms
-    if config.segment_jitter_ms or config.compacts:  # the usual append needs no call
-        limit_ms = age_ms_max(active, config, key)
-    first = active.first_timestamp
-    if first is None:
-        first = active.load_first_timestamp()
-    if first is not None and first >= 0 and header.max_timestamp >= 0:
-        return header.max_timestamp - first > limit_ms
-    created_ms = active.created_ms
-    return created_ms is not None and timestamp_ms - created_ms > limit_ms

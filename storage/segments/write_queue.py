@@ -50,11 +50,11 @@ class QueuedFile:
         "_queue",
         "_write_back_error",
         "_write_back_lock",
-        "_written_back",
         "file",
         "path",
         "unwritten",
         "written",
+        "written_back",
     )
 
     def __init__(
@@ -72,7 +72,7 @@ class QueuedFile:
         self.unwritten: deque[tuple[int, Buffer]] = deque()
         """(position, bytes) of what follows them."""
         self._queue = queue
-        self._written_back = size - size % WRITE_BACK_BYTES
+        self.written_back = size - size % WRITE_BACK_BYTES
         """Aligned, because an append may have to wait while its page is on the way to the disk."""
         self._write_back_error: OSError | None = None
         self._write_back_lock = threading.Lock()
@@ -122,15 +122,15 @@ class QueuedFile:
         # This is only advice. A sync reports the disk's errors.
         with self._write_back_lock, contextlib.suppress(OSError):
             if self.write_backs_due:
-                start = self._written_back
-                self._written_back += WRITE_BACK_BYTES
+                start = self.written_back
+                self.written_back += WRITE_BACK_BYTES
                 error = write_back(self.fileno(), start, WRITE_BACK_BYTES)
                 self._write_back_error = self._write_back_error or error
 
     @property
     def write_backs_due(self) -> int:
         """How many calls of `write_back` have something to do."""
-        due = (self.written - self._written_back) // WRITE_BACK_BYTES
+        due = (self.written - self.written_back) // WRITE_BACK_BYTES
         return due if due > 0 else 0
 
     def fileno(self) -> int:
@@ -191,15 +191,16 @@ class WriteQueue:
         "_is_skipping",
         "_lock",
         "_log",
-        "_steps",
         "appended_bytes",
+        "counted_bytes",
         "done_bytes",
         "fail",
         "is_stopped",
-        "last_file",
         "on_names_changed",
         "refusal",
         "shortage",
+        "steps",
+        "write_back_file",
     )
 
     def __init__(
@@ -213,26 +214,30 @@ class WriteQueue:
         self.appended_bytes = 0
         self.done_bytes = 0
         """The part of `appended_bytes` that is written or skipped."""
+        self.counted_bytes = 0
+        """This queue's part of its writer's `unwritten_bytes`. The writer sets it."""
         self.refusal: OSError | None = None
         """Why batches are skipped, until the log has dropped them."""
         self.shortage: OSError | None = None
         """Why the first step has to be repeated."""
         self.is_stopped = False
-        self.last_file: QueuedFile | None = None
+        self.write_back_file: QueuedFile | None = None
+        """A file that has gathered enough for a write-back, until the writer has noted it."""
         self.on_names_changed: Callable[[], object] = on_names_changed
         self.fail: Callable[[OSError], object] = fail
-        self._steps: deque[_Append | _Step] = deque()
+        self.steps: deque[_Append | _Step] = deque()
+        """A step leaves after it has run, and after its failure is noted."""
         self._is_skipping = False
         self._lock = threading.Lock()
 
     def __len__(self) -> int:
-        return len(self._steps)
+        return len(self.steps)
 
     @property
     def is_next_slow(self) -> bool:
         """Whether the next step may sync, or rename many files."""
         try:
-            step = self._steps[0]
+            step = self.steps[0]
         except IndexError:
             return False
         return isinstance(step, _Step) and step.is_slow
@@ -240,17 +245,17 @@ class WriteQueue:
     @property
     def is_brief(self) -> bool:
         """Whether few bytes are queued, and no other thread is running steps."""
-        return self.appended_bytes - self.done_bytes <= BRIEF_BYTES_MAX and not self._lock.locked()
+        return self.counted_bytes <= BRIEF_BYTES_MAX and not self._lock.locked()
 
     @property
     def has_slow_steps(self) -> bool:
-        return any(isinstance(step, _Step) and step.is_slow for step in [*self._steps])
+        return any(isinstance(step, _Step) and step.is_slow for step in [*self.steps])
 
     def append(self, file: QueuedFile, position: int, data: Buffer, end_offset: int) -> None:
         """Queue batches for the end of `file`. `data` must not change any more."""
         file.unwritten.append((position, data))
         self.appended_bytes += len(data)
-        self._steps.append((file, data, end_offset))
+        self.steps.append((file, data, end_offset))
 
     def add(
         self,
@@ -262,7 +267,7 @@ class WriteQueue:
     ) -> None:
         """Queue another change. A slow one does not run in the thread that appends. The
         last one runs although the queue is stopped."""
-        self._steps.append(_Step(work, may_repeat, is_slow, is_last))
+        self.steps.append(_Step(work, may_repeat, is_slow, is_last))
 
     def resume(self) -> None:
         """The log has dropped the batches that were skipped: write those that come next."""
@@ -275,7 +280,7 @@ class WriteQueue:
 
     def stop(self) -> None:
         """Skip all steps from now on, and drop the references to the log."""
-        self.is_stopped, self.last_file = True, None
+        self.is_stopped, self.write_back_file = True, None
         self._log = SimpleNamespace()
         self.on_names_changed, self.fail = lambda: None, lambda _: None
 
@@ -287,27 +292,36 @@ class WriteQueue:
         if bytes_max is not None and self.is_next_slow:
             return
         with self._lock:
-            self.shortage = None
-            steps = self._steps
-            left, began_bytes = len(steps), self.done_bytes
-            while left > 0:
-                step = steps[0]
-                if isinstance(step, _Step):
-                    if step.is_slow and bytes_max is not None:
-                        return
-                    count = self._run_step(step)
-                elif bytes_max is not None and self.done_bytes - began_bytes >= bytes_max:
-                    return
-                else:
-                    count = self._write(step, left)
-                if not count:
-                    return
-                left -= count
-                for _ in range(count):
-                    steps.popleft()
+            self._run(bytes_max)
 
-    def _run_step(self, step: _Step) -> int:
-        """Return the number of steps that are done."""
+    def run_if_brief(self) -> None:
+        """Like `run` with a limit, if the queue `is_brief`. This waits for no other thread."""
+        if self.counted_bytes <= BRIEF_BYTES_MAX and self._lock.acquire(blocking=False):
+            try:
+                if len(self.steps) == 1 and isinstance(step := self.steps[0], tuple):
+                    self._write(*step)
+                else:
+                    self._run(BRIEF_BYTES_MAX)
+            finally:
+                self._lock.release()
+
+    def _run(self, bytes_max: int | None) -> None:
+        left, began_bytes = len(self.steps), self.done_bytes
+        while left > 0:
+            step = self.steps[0]
+            if isinstance(step, _Step):
+                if step.is_slow and bytes_max is not None:
+                    return
+                self._run_step(step)
+                left -= 1
+            elif bytes_max is not None and self.done_bytes - began_bytes >= bytes_max:
+                return
+            else:
+                left -= self._write_joined(step, left)
+            if self.shortage is not None:
+                return
+
+    def _run_step(self, step: _Step) -> None:
         try:
             if step.is_last:
                 step.work()
@@ -317,39 +331,51 @@ class WriteQueue:
         except OSError as error:
             if is_shortage(error) or (step.may_repeat and error.errno in DISK_FULL):
                 self.shortage = error
-                return 0
+                return
             self._stop(error)
-        return 1
+        self.shortage = None
+        self.steps.popleft()
 
-    def _write(self, first: _Append, count_max: int) -> int:
-        """Write the first batches, and return the number of their steps."""
+    def _write_joined(self, first: _Append, count_max: int) -> int:
+        """Write the first appends in one system call, and return their number."""
         queued, data, end_offset = first
-        count, size = 1, len(data)
-        if count_max > 1 and size < JOINED_BYTES_MAX:
-            parts = [data]
-            # The copy is one call, so the event loop cannot add a step during it.
-            for step in [*islice(self._steps, 1, min(count_max, 1024))]:
-                if isinstance(step, _Step) or step[0] is not queued:
-                    break
-                if size + len(step[1]) > JOINED_BYTES_MAX:
-                    break
-                parts.append(step[1])
-                size, end_offset = size + len(step[1]), step[2]
-            count, data = len(parts), b"".join(parts)
+        parts, size = [data], len(data)
+        # The copy is one call, so the event loop cannot add a step during it.
+        for step in [*islice(self.steps, 1, min(count_max, 1024))]:
+            if isinstance(step, _Step) or step[0] is not queued:
+                break
+            size += len(step[1])
+            if size > JOINED_BYTES_MAX:
+                break
+            parts.append(step[1])
+            end_offset = step[2]
+        written = queued.written
+        self._write(queued, b"".join(parts) if len(parts) > 1 else data, end_offset)
+        if self.shortage is None:
+            for _ in parts[1:]:
+                if queued.written > written:
+                    queued.unwritten.popleft()
+                self.steps.popleft()
+        return len(parts)
+
+    def _write(self, queued: QueuedFile, data: Buffer, end_offset: int) -> None:
+        """Write or skip `data`, and remove the first step, unless a shortage prevents it."""
         if not (self.is_stopped or self._is_skipping):
             try:
-                write_all(queued.created(), data)
+                if (taken := (queued.file or queued.created()).write(data)) < len(data):
+                    write_all(queued.created(), memoryview(data)[taken:])
             except OSError as error:
                 if not self._write_failed(queued, error):
-                    return 0
+                    return
             else:
-                queued.written += size
-                for _ in range(count):
-                    queued.unwritten.popleft()
-                self.last_file = queued
+                queued.written += len(data)
+                queued.unwritten.popleft()
                 self._log.written_end_offset = end_offset
-        self.done_bytes += size
-        return count
+                if queued.written - queued.written_back >= WRITE_BACK_BYTES:
+                    self.write_back_file = queued
+        self.done_bytes += len(data)
+        self.shortage = None
+        self.steps.popleft()
 
     def _write_failed(self, queued: QueuedFile, error: OSError) -> bool:
         """Cut off what a failed write has left (SAFETY.md, rule 18). False: repeat the write."""

@@ -553,7 +553,7 @@ def move_to_this_core(thread: threading.Thread, core: int | None) -> int | None:
 
     None if the system cannot do that, as macOS.
     """
-    if (get_core := _sched_getcpu()) is None:
+    if (get_core := core_getter()) is None:
         return None
     found: int = get_core()
     if found != core:
@@ -565,6 +565,7 @@ def move_to_this_core(thread: threading.Thread, core: int | None) -> int | None:
 
 
 @functools.cache
-def _sched_getcpu() -> Any:
+def core_getter() -> Any:
+    """A function that returns the core of its caller. None if the system has none."""
     ctypes = _optional_module("ctypes") if hasattr(os, "sched_setaffinity") else None
     return getattr(ctypes.PyDLL(None), "sched_getcpu", None) if ctypes else None

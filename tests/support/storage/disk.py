@@ -87,7 +87,10 @@ class HeldWriter(DirectoryWriter):
         super().__init__()
         self.is_running = True
 
-    def submit(self, log, size=0) -> None:
+    def submit_append(self, log, size) -> None:
+        pass
+
+    def submit(self, log) -> None:
         pass
 
     def write_if_alone(self) -> bool:

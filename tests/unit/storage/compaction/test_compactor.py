@@ -193,7 +193,7 @@ def test_a_crash_at_any_moment_leaves_the_old_or_the_new() -> None:
             disk.commit(log)
             before = records_of(log)
             end = log.recovery_point
-            log.config = replace(COMPACTED, segment_bytes=2_000)  # several become one
+            log.configure(replace(COMPACTED, segment_bytes=2_000))  # several become one
             disk.vfs.crash_after(moment)
             try:
                 compact(disk, log)

@@ -141,7 +141,7 @@ def test_a_damaged_batch_takes_no_replica_offline() -> None:
     log = host.log(0)
     for _ in range(5):
         fill(partition, b"x" * 100)
-    log.config = replace(log.config, segment_bytes=log.size_bytes)
+    log.configure(replace(log.config, segment_bytes=log.size_bytes))
     fill(partition, b"x")  # into a new segment: those before are read by their indexes
     host.vfs.open(f"/a/topic-0/{0:020}.log", OpenMode.WRITE).pwrite(bytes(40), 0)
     with pytest.raises(ProtocolError, match="REPLICA_NOT_AVAILABLE"):
