@@ -20,8 +20,8 @@ from tests.benchmark.compare.kafka_system import kafka_versions
 from tests.benchmark.compare.samples import KAFKA, OTTLA, Sample, figures_of
 from tests.benchmark.compare.session import WarmUp
 from tests.benchmark.recorded import Parser
-from tests.benchmark.services.cases import DEFAULT, Case, measure, overload_failures, warm_up
-from tests.benchmark.services.clusters import RELEASE, Target, running
+from tests.benchmark.services.cases import DEFAULT, PARTITIONS, Case, measure, overload_failures, warm_up
+from tests.benchmark.services.clusters import FLOOR, RELEASE, Target, running
 from tests.benchmark.services.load import CLIENTS, command_of, started
 from tests.support.waiting import WaitTimeoutError
 
@@ -48,6 +48,15 @@ def turns(cases: Sequence[Case], other: str, rounds: int) -> Iterator[tuple[str,
             yield KAFKA, [one for one in group if one.partitions == group[0].partitions] * rounds
 
 
+def with_floor(others: Iterator[tuple[str, list[Case]]]) -> Iterator[tuple[str, list[Case]]]:
+    """After each turn of this checkout, the floor runs the cases that it can serve."""
+    for system, group in others:
+        yield system, group
+        plain = [one for one in group if not (one.is_secure or one.is_overload)]
+        if system == OTTLA and (served := [one for one in plain if one.partitions == PARTITIONS]):
+            yield FLOOR, served
+
+
 def measure_cluster(
     target: Target, cases: Sequence[Case], command: list[str], options: argparse.Namespace
 ) -> Iterator[tuple[Case, dict[str, float]]]:
@@ -70,7 +79,9 @@ def samples_of(system: str, case: Case, values: Mapping[str, float]) -> Iterator
     row = f"{rate}, {case.partitions * len(TOPICS):,} partitions{', secure' * case.is_secure}"
     compiler_cores, is_lagging = values["compiler_cores"], values["unsent"] > 0
     for key, (column, unit) in _COLUMNS.items():
-        if key in values:
+        if key in values and system == FLOOR:  # in columns of its own
+            yield Sample(OTTLA, row, values[key], unit, f"the floor's {column}")
+        elif key in values:
             yield Sample(system, row, values[key], unit, column, compiler_cores, is_lagging)
 
 
@@ -96,7 +107,8 @@ def main() -> None:
     try:
         with tempfile.TemporaryDirectory(prefix="ottla-services-") as folder:
             command = command_of(options.client, Path(folder))
-            for system, group in turns(cases, options.beside, options.rounds):
+            planned = turns(cases, options.beside, options.rounds)
+            for system, group in with_floor(planned) if options.client == CLIENTS[0] else planned:
                 try:
                     with running(system, Path(folder), secure=group[0].is_secure) as target:
                         for case, values in measure_cluster(target, group, command, options):

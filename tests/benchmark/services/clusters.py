@@ -1,10 +1,11 @@
-"""Three nodes of this checkout, of the latest release or of Kafka, plain or secure."""
+"""Three nodes of this checkout, of the latest release, of Kafka or of floor.py."""
 
 from __future__ import annotations
 
 import contextlib
 import re
 import socket
+import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -21,8 +22,10 @@ from tests.benchmark.compare.system import NODES
 from tests.support.waiting import attempts
 from tests.upgrade.releases import RELEASES, released
 
-RELEASE = "release"
+RELEASE, FLOOR = "release", "floor"
 _SECONDS_MAX = 180
+_FLOOR_PORT = 9_870
+"""It needs this port and the next five."""
 _OTTLA = """
 import json, sys
 from ottla.testing import Cluster
@@ -75,6 +78,9 @@ class Target:
 
 @contextlib.contextmanager
 def running(system: str, folder: Path, *, secure: bool) -> Iterator[Target]:
+    if system == FLOOR:
+        yield from _floor(folder)
+        return
     if system != KAFKA:
         python = sys.executable if system == OTTLA else released(RELEASES[-1]).with_name("python")
         program = _OTTLA.format(secure=secure, settings=_SETTINGS)
@@ -89,6 +95,27 @@ def running(system: str, folder: Path, *, secure: bool) -> Iterator[Target]:
         if secure:
             config = librdkafka_settings(kafka.tls_bootstrap, PASSWORD, str(kafka.authority))
         yield Target(config, kafka.pids(), own, kafka)
+
+
+class _Floor(Target):
+    def provide(self, topics: Sequence[str], partitions: int) -> None:
+        """Every topic exists, with 12 partitions."""
+
+
+def _floor(folder: Path) -> Iterator[Target]:
+    command = [sys.executable, Path(__file__).with_name("floor.py"), str(_FLOOR_PORT)]
+    # It prints a traceback for each consumer that disconnects.
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        try:
+            pids = [*map(int, process.stdout.readline().split(b","))]
+            for port in range(_FLOOR_PORT, _FLOOR_PORT + len(pids)):
+                for _ in attempts("the ports of the floor", pause_seconds=0.2):
+                    with socket.socket() as probe:
+                        if not probe.connect_ex(("127.0.0.1", port)):
+                            break
+            yield _Floor({"bootstrap.servers": f"127.0.0.1:{_FLOOR_PORT}"}, pids, str(folder))
+        finally:
+            process.terminate()
 
 
 def _wait_listening(kafka: KafkaSystem) -> None:
