@@ -44,7 +44,7 @@ class PeriodicChecks:
         self._clock = clock
         self._tick_ms = min(replica_lag_ms_max / 2, TICK_MS_MAX)
         self._ticks_per_round = max(1, min(replica_lag_ms_max / 3, ROUND_MS_MAX) // self._tick_ms)
-        self._deadlines: dict[Replica, int] = {}
+        self.deadlines: dict[Replica, int] = {}
         """Wall times at which the compaction of a replica needs the next check."""
         self._first_deadline_ms = NEVER
 
@@ -63,11 +63,11 @@ class PeriodicChecks:
         if checked.is_on:
             unchanged = (one for one in self._replicas if one not in self.changed)
             checked.compare("unsettled", [], [p for p in unchanged if not p.machine.is_settled])
-        if self._deadlines and (now := self._clock.timestamp_ms()) >= self._first_deadline_ms:
-            for replica in [one for one, at_ms in self._deadlines.items() if at_ms <= now]:
-                del self._deadlines[replica]
+        if self.deadlines and (now := self._clock.timestamp_ms()) >= self._first_deadline_ms:
+            for replica in [one for one, at_ms in self.deadlines.items() if at_ms <= now]:
+                del self.deadlines[replica]
                 replica.check_soon()
-            self._first_deadline_ms = min(self._deadlines.values(), default=NEVER)
+            self._first_deadline_ms = min(self.deadlines.values(), default=NEVER)
         due = [*self.changed]
         self.changed.clear()
         return due
@@ -75,7 +75,7 @@ class PeriodicChecks:
     def _check(self, replica: Replica) -> None:
         if not replica.machine.is_settled:
             replica.tick()  # this counts as a change
-        if replica.log is not None and (replica.log.config.compacts or replica in self._deadlines):
+        if replica.log is not None and (replica.log.config.compacts or replica in self.deadlines):
             replica.compaction.exchange(replica.log)
             self.plan_exchange(replica)
 
@@ -83,7 +83,7 @@ class PeriodicChecks:
         """Call this after each `ReplicaCompaction.exchange`."""
         deadline_ms = replica.compaction.next_exchange_ms(replica.log)
         if deadline_ms == NEVER or replica.machine.role is Role.OFFLINE:
-            self._deadlines.pop(replica, None)
+            self.deadlines.pop(replica, None)
         else:
-            self._deadlines[replica] = deadline_ms
+            self.deadlines[replica] = deadline_ms
             self._first_deadline_ms = min(self._first_deadline_ms, deadline_ms)
