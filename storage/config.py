@@ -89,6 +89,8 @@ class LogConfig:
     """The codec that `compression_type` names; None keeps the producer's codec."""
     compacts: bool = field(init=False, compare=False)
     """Whether compaction keeps only the last record of each key."""
+    has_flush_limit: bool = field(init=False, compare=False)
+    """Whether `flush.messages` or `flush.ms` is set."""
     unread_ahead_ms_max: float = field(init=False, compare=False)
     """The records of a batch are read if its timestamp is further ahead (message_rules.py)."""
 
@@ -101,6 +103,7 @@ class LogConfig:
                 raise ConfigError(f"compression.type: {error}") from None
         object.__setattr__(self, "codec", codec)
         object.__setattr__(self, "compacts", "compact" in self.cleanup_policy)
+        object.__setattr__(self, "has_flush_limit", min(self.flush_messages, self.flush_ms) < NEVER)
         has_client_time = self.timestamp_type is TimestampType.CREATE_TIME
         ahead_ms = self.timestamp_after_max_ms if has_client_time else math.inf
         if self.compacts or (has_client_time and self.timestamp_before_max_ms != NEVER):

@@ -287,6 +287,10 @@ class Checkpoints:
 
     # All
 
+    @property
+    def has_changes(self) -> bool:
+        return bool(self._noted)
+
     def commit(self) -> None:
         """Write all noted changes. Blocks.
 

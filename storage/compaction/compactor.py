@@ -80,7 +80,7 @@ RunJob: TypeAlias = Callable[[CompactionJob], AsyncGenerator[Outcome, None]]
 class Logs(Protocol):
     """The part of the log manager that the compactor needs."""
 
-    def logs(self) -> Iterable[Log]: ...
+    def compacted_logs(self) -> Iterable[Log]: ...
     def high_watermark(self, log: Log) -> int: ...
     def hold(self, log: Log) -> Hold: ...
 
@@ -178,8 +178,8 @@ class Compactor:
             self._paused = {log: pause for log, pause in self._paused.items() if log.usable}
             logs = [
                 log
-                for log in self._logs.logs()
-                if log.config.compacts
+                for log in self._logs.compacted_logs()
+                if log.log_end_offset
                 and _is_internal(log) == is_internal
                 and (among is None or log in among)
             ]
@@ -202,7 +202,9 @@ class Compactor:
                 urgencies[log] = (plan.overdue, plan.dirty_ratio)
 
         def consider(log: Log) -> None:
-            if self._is_ready(log) and (self._must_seal(log) or _without_age(log)):
+            if not self._is_ready(log) or self._is_clean(log):
+                return
+            if self._must_seal(log) or _without_age(log):
                 unprepared.append(log)
             else:
                 rate(log)
@@ -237,6 +239,13 @@ class Compactor:
             and (log not in self._paused or self._paused[log][0] <= now_ms)
             and log.log_end_offset >= log.deletions.removed.end_offset  # else an unfinished copy
         )
+
+    def _is_clean(self, log: Log) -> bool:
+        """Whether no plan is needed. Asking for the limits also reports to the other replicas."""
+        pending = log.deletions.pending
+        if pending.end_offset or pending.expired_offset:
+            return False
+        return self._limits(log).wanted_offset <= log.active_segment.base_offset <= log.clean_offset
 
     def _must_seal(self, log: Log) -> bool:
         """Whether another replica waits for the compaction of records in the active segment."""

@@ -55,6 +55,7 @@ async def replay(log: DamagedLog) -> None:
         if not (damage.knows_producers or lacks_start):  # or else the snapshot knew more
             log.producers = replayer.producers
         log.on_rewritten()  # the last stable offset
+        log.on_change(log)
         damage.unreplayed = []
         damage.note_unreplayed(replayer.unreplayed)
         if not damage.unreplayed:

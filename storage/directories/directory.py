@@ -48,6 +48,7 @@ class LogDirectory:
         "checkpoints_id",
         "checkpoints_lost",
         "checkpoints_older",
+        "cut_paths",
         "damage_count",
         "delay_ms",
         "directory_id",
@@ -100,6 +101,7 @@ class LogDirectory:
         self._running = False
         self.failure: str | None = None
         self.open_segments = OpenSegments()
+        self.cut_paths: dict[str, None] = {}  # the `*.cut` files of logs; the scrubber prunes it
         self.damage_count = 0  # damaged ranges and files that this process has found here
         self.writer = DirectoryWriter()
         # Set by the broker from the writer's samples: how long a write takes, and whether one has

@@ -54,6 +54,7 @@ from storage.manifest.standing import Standing
 from storage.producers.replayer import Replayer
 from storage.producers.snapshots import ProducerSnapshots
 from storage.recovery.apply import recover_log
+from storage.segments.cut_files import CutFile
 from storage.segments.segment import Segment
 from storage.segments.segment_list import Segments
 from storage.segments.write_queue import WriteQueue
@@ -84,6 +85,10 @@ class LocalLog(ReadableLog):
         self.directory_id = directory.directory_id
         self.folder = folder
         self.config = config
+        self.on_configured: Callable[[Any], object] = lambda _: None
+        """Receives this log when it has other settings."""
+        self.appended: dict[Any, str] = {}
+        """Where an append reports this log and its file to housekeeping (manager/agenda.py)."""
         self.high_watermarks: dict[Any, int] = {}
         """Those that the checkpoints lack, by log. The open logs share one dictionary."""
         self.on_written: Callable[[bool], object] = lambda _: None
@@ -169,10 +174,21 @@ class LocalLog(ReadableLog):
             self.note_checkpoint()
             checkpoints.commit()
 
+    @property
+    def cut_files(self) -> list[CutFile]:
+        """The files that keep what was cut off this log."""
+        return self._cut_files
+
+    @cut_files.setter
+    def cut_files(self, files: list[CutFile]) -> None:
+        self._cut_files = files
+        self.directory.cut_paths.update({one.path: None for one in files if not one.is_torn})
+
     def configure(self, config: LogConfig) -> None:
         """Obey other settings from now on."""
         self.config = self._segments.active.expected.config = config
         self._segments.active.limits = None
+        self.on_configured(self)
         self.on_change(self)
 
     # The manifest. Its changes reach the disk in order with the appends.
@@ -587,9 +603,3 @@ class LocalLog(ReadableLog):
                     segment.sync_and_close()
         else:
             self.directory.open_segments.trim()
-
-    def release_cold(self) -> None:
-        """Close the files of sealed segments that nobody has read since the last call."""
-        if not self.writes.has_slow_steps:  # a name may still belong to another file
-            for segment in self._segments.rolled():
-                segment.release()

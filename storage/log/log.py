@@ -35,7 +35,7 @@ from ottla.record.batch import (
     read_header,
 )
 from storage import names
-from storage.config import LogConfig, TimestampType
+from storage.config import NEVER, LogConfig, TimestampType
 from storage.log.local_log import LocalLog
 from storage.log.message_rules import Prepared, apply_rules
 from storage.log.replay_limit import BYTES_PER_BATCH
@@ -395,7 +395,7 @@ class Log(LocalLog):
             self._earlier_appends, self._appends = self._appends, (now_ms, self.log_end_offset)
         self.log_end_offset = end_offset
         self._segments.active.modified_ms = timestamp_ms
-        self.on_change(self)
+        self.appended[self] = file.path
         if not self.replay.work:
             self.replay.since_ms = self.clock.timestamp_ms()
         self.replay.work += len(batches) + len(data) // BYTES_PER_BATCH
@@ -461,23 +461,45 @@ class Log(LocalLog):
             return max(newest_ms, segment.modified_ms or 0)
         return newest_ms
 
-    def roll_if_old(self) -> None:
-        """Begin a new segment if the active one is too old, although no batch arrives.
+    def roll_deadline_ms(self) -> int:
+        """The wall time after which the active segment is too old. Only its first batch sets it.
 
         `segment.ms` counts from the arrival of the first batch, if this process saw it. Otherwise
-        a producer of old timestamps would get a new segment with each call.
+        a producer of old timestamps would get a new segment with each check.
         """
-        self.check_usable()
-        active, timestamp_ms = self._segments.active, self.clock.timestamp_ms()
+        active, config = self._segments.active, self.config
+        if not active.size:
+            return NEVER
         times = self.time_of(active, active.first_timestamp), active.created_ms, active.modified_ms
-        first_ms = min((one for one in times if one is not None), default=timestamp_ms)
+        first_ms = min((one for one in times if one is not None), default=NEVER)
         arrived_ms = first_ms if active.created_ms is None else active.created_ms
-        config = self.config
-        if active.size and (
-            timestamp_ms - arrived_ms > age_ms_max(active, config, self.key)
-            or (config.compacts and timestamp_ms - first_ms > config.max_compaction_lag_ms)
-        ):
+        compaction_ms = first_ms + config.max_compaction_lag_ms if config.compacts else NEVER
+        return min(arrived_ms + age_ms_max(active, config, self.key), compaction_ms)
+
+    def roll_if_old(self) -> None:
+        """Begin a new segment if the active one is too old, although no batch arrives."""
+        self.check_usable()
+        if (timestamp_ms := self.clock.timestamp_ms()) > self.roll_deadline_ms():
             self._roll_empty(timestamp_ms)
+
+    def retention_deadline_ms(self, hold: Hold) -> int:
+        """The wall time up to which retention deletes nothing, unless the log changes.
+
+        It is 0 if only the high watermark or the archive can prevent a deletion, since a log
+        does not report their changes.
+        """
+        oldest, retention = self._segments.at(0), Retention.of(self.config, hold)
+        if self.config.is_tiered or hold.is_suspended:
+            return 0
+        if not oldest.size:
+            return NEVER if oldest is self._segments.active else 0
+        is_surplus = retention.size is not None and self.size_bytes - oldest.size >= retention.size
+        if is_surplus or oldest.next_offset <= self.log_start_offset:
+            return 0
+        newest_ms = self._newest_ms(oldest)
+        if newest_ms is None or retention.age_ms is None:
+            return NEVER
+        return newest_ms + retention.age_ms
 
     def delete_old_segments(
         self, timestamp_ms: int, high_watermark: int, hold: Hold = NO_HOLD

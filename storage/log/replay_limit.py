@@ -10,7 +10,8 @@ from __future__ import annotations
 import heapq
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from operator import attrgetter
+from typing import Final, Generic, Protocol, TypeVar
 
 T = TypeVar("T")
 
@@ -46,3 +47,46 @@ def choose_due(replays: Mapping[T, Replay], work_max: int, timestamp_ms: int) ->
         if replay.work and abs(timestamp_ms - replay.since_ms) >= AGE_MS_MAX:
             due[log] = None
     return [*due]
+
+
+class Replayed(Protocol):
+    replay: Replay
+    usable: bool
+
+
+LogT = TypeVar("LogT", bound=Replayed)
+
+
+class Backlog(Generic[LogT]):
+    """The logs that a start may have to replay. They are summed up again only after `add`."""
+
+    def __init__(self) -> None:
+        self._logs: dict[LogT, object] = {}
+        self._is_stale = False
+        self._work = self._oldest_ms = self._newest_ms = 0
+
+    def add(self, logs: Mapping[LogT, object]) -> None:
+        """The replays of the keys of `logs` may have changed."""
+        self._logs.update(logs)
+        self._is_stale = True
+
+    def forget(self, log: LogT) -> None:
+        self._logs.pop(log, None)
+
+    def candidates(self, work_max: int, timestamp_ms: int) -> dict[LogT, Replay]:
+        """The input of `choose_due`, or nothing if that would choose no log."""
+        if self._is_stale:
+            self._sum_up()
+        age_ms = max(timestamp_ms - self._oldest_ms, self._newest_ms - timestamp_ms)
+        if not self._work or (self._work <= work_max and age_ms < AGE_MS_MAX):
+            return {}
+        replays = {log: log.replay for log in self._logs if log.replay.work and log.usable}
+        self._logs, self._is_stale = {**replays}, True
+        return replays
+
+    def _sum_up(self) -> None:
+        work_of = attrgetter("replay.work")
+        self._logs = dict.fromkeys(filter(work_of, self._logs))
+        times = [*map(attrgetter("replay.since_ms"), self._logs)] or [0]
+        self._oldest_ms, self._newest_ms = min(times), max(times)
+        self._work, self._is_stale = sum(map(work_of, self._logs)), False

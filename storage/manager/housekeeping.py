@@ -12,8 +12,9 @@ While a directory is full, step 3 runs for its logs in every round and also shor
 (reclaiming.py), and step 5 does not wait for `file.delete.delay.ms`. Step 6 runs in every round:
 a high watermark that a crash lowered could not rise again, and would limit what retention frees.
 
-Syncs, removals and checkpoints concern only the *watched* logs: those that changed since the last
-checkpoint, or that wait for a sync or a removal. An idle log costs nothing in these steps.
+The `Agenda` of a directory selects the logs for each step. An idle log is visited only when one of
+its deadlines has come. Nothing reports a removed file, so step 1 asks the file system once a minute
+for the active file of every log.
 
 Each directory has its own rounds, and its own thread for syncs and files, so that a disk that hangs
 holds up no other. One more thread writes the checkpoints. The rest runs in the event loop's thread,
@@ -26,9 +27,10 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from operator import methodcaller
 from typing import TypeVar, TypeVarTuple
 
 from ottla.core.clock import Clock, expiry_timestamp_ms
@@ -41,8 +43,9 @@ from storage.errors import is_shortage
 from storage.log.log import Log
 from storage.log.reclaiming import Rewrite, plan_rewrite, replace_segments, write_copy
 from storage.log.replay_limit import WORK_MAX, choose_due
+from storage.manager.agenda import Agenda, Deadlines
 from storage.manager.open_logs import OpenLogs, RetiredFolders
-from storage.repair.removed_files import Rescue, find_removed, is_removed
+from storage.repair.removed_files import Rescue, find_missing, find_removed, is_removed
 from storage.runtime.work_counts import WorkCounts
 from storage.segments import swap
 from storage.vfs import Vfs
@@ -55,7 +58,7 @@ Arguments = TypeVarTuple("Arguments")
 INTERVAL_MS = 1_000
 CHECKPOINT_INTERVAL_MS = 5_000  # replica.high.watermark.checkpoint.interval.ms
 RETENTION_INTERVAL_MS = 300_000  # log.retention.check.interval.ms
-ROLL_INTERVAL_MS = 10_000  # for compacted logs; others roll with retention
+ROLL_INTERVAL_MS = 10_000
 COLD_INTERVAL_MS = 60_000  # files of sealed segments that nobody read for this long are closed
 PRODUCER_EXPIRATION_MS = 86_400_000  # producer.id.expiration.ms
 PRODUCER_CHECK_INTERVAL_MS = 600_000  # producer.id.expiration.check.interval.ms
@@ -97,11 +100,9 @@ class Housekeeping:
             directories.all, clock.now_ms() + producer_check_interval_ms
         )
         self._roll_due_ms = dict.fromkeys(directories.all, clock.now_ms() + ROLL_INTERVAL_MS)
-        self._replayed: dict[LogDirectory, dict[Log, None]] = {one: {} for one in directories.all}
         self._snapshot_locks = {one: asyncio.Lock() for one in directories.all}
         self._cold_due_ms = dict.fromkeys(directories.all, clock.now_ms() + COLD_INTERVAL_MS)
         self._rewrite_due_ms = clock.now_ms()
-        self._watched: dict[Log, None] = {}
         self._imported: set[LogDirectory] = set()
         self._committing: asyncio.Future[bool] | None = None
         self._complained = ""  # the error of the last failed commit, to log it once
@@ -112,21 +113,19 @@ class Housekeeping:
             for directory in self._directories.all:
                 group.create_task(_repeat(partial(self._look_after, directory)))
             group.create_task(_repeat(self._save))
+            group.create_task(_repeat(self._report_failures))
 
     async def do_round(self) -> None:
         """Do all work that is due, in one directory after the other."""
         for directory in self._directories.all:
             await self._look_after(directory)
         await self._save()
+        await self._report_failures()
 
     async def _look_after(self, directory: LogDirectory) -> None:
         now_ms = self._clock.now_ms()
         is_cold_due = now_ms >= self._cold_due_ms[directory]
-        logs = self._logs_in(directory) if is_cold_due else self._watched_in(directory)
-        measured, removed = await self._in_thread(directory, self._look, directory, logs)
-        self._directories.note_free_space(measured)
-        for log in removed:
-            await self._rescue(log)
+        await self._check_files(directory, of_all_logs=is_cold_due)
         if self._directories.wants_manifests and directory not in self._imported:
             await self._import(directory)
         for log in self._watched_in(directory):
@@ -134,23 +133,32 @@ class Housekeeping:
                 began_ns = time.monotonic_ns()
                 await self._in_thread(directory, _flush, log, work)
                 self.counts.note_flush(time.monotonic_ns() - began_ns)
-        if now_ms >= self._retention_due_ms[directory]:
-            self._retention_due_ms[directory] = now_ms + self._retention_interval_ms
-            await for_each(self._logs_in(directory), self._apply_retention)
-        if now_ms >= self._producers_due_ms[directory]:
-            self._producers_due_ms[directory] = now_ms + self._producer_check_interval_ms
-            await for_each(self._logs_in(directory), self._expire_producers)
-        if now_ms >= self._roll_due_ms[directory]:
-            self._roll_due_ms[directory] = now_ms + ROLL_INTERVAL_MS
-            await for_each([log for log in self._logs_in(directory) if log.config.compacts], _roll)
+        await self._age(directory, now_ms)
         if directory.free_space.full:
             await self._free_space(directory)
         await self._limit_replay(directory)
         directory.open_segments.trim()
         if is_cold_due:
             self._cold_due_ms[directory] = now_ms + COLD_INTERVAL_MS
-            await for_each(self._logs_in(directory), self._release_cold)
-        await self._in_thread(directory, self._unlink, directory, self._watched_in(directory))
+            await for_each(directory.open_segments.take_warm(), methodcaller("release_cold"))
+        if (watched := self._watched_in(directory)) or self._retired:
+            await self._in_thread(directory, self._unlink, directory, watched)
+
+    async def _check_files(self, directory: LogDirectory, *, of_all_logs: bool) -> None:
+        agenda = self._agenda(directory)
+        paths = agenda.active_paths.copy() if of_all_logs else agenda.recent_paths
+        agenda.recent_paths = {}
+        measured, removed = await self._in_thread(directory, self._look, directory, paths)
+        self._directories.note_free_space(measured)
+        for log in removed:
+            await self._rescue(log)
+
+    async def _report_failures(self) -> None:
+        """Notify the replicas of logs that failed in the background. This waits for no disk."""
+        for agenda in map(self._agenda, self._directories.all):
+            if agenda.failed:
+                failed, agenda.failed = agenda.failed, {}
+                await for_each(failed, lambda log: log.on_written(False))
 
     async def _save(self) -> None:
         loop = asyncio.get_running_loop()
@@ -159,9 +167,11 @@ class Housekeeping:
             await loop.run_in_executor(self._writer, self._directories.mark_failed)
         if now_ms >= self._checkpoint_due_ms or self._is_any_full:
             self._checkpoint_due_ms = now_ms + CHECKPOINT_INTERVAL_MS
-            await for_each(self._watched_logs(), self._note_checkpoint)
+            for directory in self._directories.all:
+                await for_each(self._watched_in(directory), self._note_checkpoint)
             self._logs.checkpoint_high_watermarks()
-            await loop.run_in_executor(self._writer, self.commit)
+            if self._checkpoints.has_changes:
+                await loop.run_in_executor(self._writer, self.commit)
 
     def _in_thread(
         self, directory: LogDirectory, work: Callable[[*Arguments], T], *arguments: *Arguments
@@ -170,9 +180,9 @@ class Housekeeping:
         return loop.run_in_executor(self._flushers[directory], work, *arguments)
 
     def _look(
-        self, directory: LogDirectory, logs: Sequence[Log]
+        self, directory: LogDirectory, paths: Mapping[Log, str]
     ) -> tuple[list[tuple[LogDirectory, int]], list[Log]]:
-        return self._directories.measure_free_space([directory]), find_removed(self._vfs, logs)
+        return self._directories.measure_free_space([directory]), find_missing(self._vfs, paths)
 
     async def _import(self, directory: LogDirectory) -> None:
         """Have the logs of a directory write their manifests with their next sync."""
@@ -189,13 +199,13 @@ class Housekeeping:
                 rescue.finish()
                 await self._in_thread(log.directory, rescue.sync)
 
-    def _watched_logs(self) -> list[Log]:
-        logs = (*self._watched, *self._logs.take_changed())
-        self._watched = dict.fromkeys(filter(self._logs.holds, logs))
-        return [*self._watched]
+    def _agenda(self, directory: LogDirectory) -> Agenda:
+        agenda = self._logs.agendas[directory]
+        agenda.collect()
+        return agenda
 
     def _watched_in(self, directory: LogDirectory) -> list[Log]:
-        return [log for log in self._watched_logs() if log.directory is directory]
+        return [*self._agenda(directory).watched]
 
     def _logs_in(self, directory: LogDirectory) -> list[Log]:
         return [log for log in self._logs.all() if log.directory is directory]
@@ -219,11 +229,10 @@ class Housekeeping:
     async def _limit_replay(self, directory: LogDirectory) -> bool:
         """Take some snapshots that are due. Returns whether there were any."""
         async with self._snapshot_locks[directory]:
-            logs = (*self._replayed[directory], *self._watched_in(directory))
-            replays = {log: log.replay for log in logs if log.replay.work and log.usable}
-            self._replayed[directory] = dict.fromkeys(replays)
-            work_max = WORK_MAX // len(self._replayed)
-            due = choose_due(replays, work_max, self._clock.timestamp_ms())
+            work_max = WORK_MAX // len(self._directories.all)
+            timestamp_ms = self._clock.timestamp_ms()
+            replays = self._agenda(directory).replays.candidates(work_max, timestamp_ms)
+            due = choose_due(replays, work_max, timestamp_ms)
             if not due or directory.free_space.full:  # a sync might fail, and end the directory
                 return False
             for log in due:
@@ -243,28 +252,57 @@ class Housekeeping:
         if self._logs.holds(log) and log.usable and log.producers is producers:
             await self._in_thread(log.directory, _flush, log, log.take_recovery_snapshot(data))
             self._note_checkpoint(log)
-        else:
-            self._replayed[log.directory].pop(log, None)
 
     # Retention
 
+    async def _age(self, directory: LogDirectory, now_ms: int) -> None:
+        """Apply retention, roll segments and expire producers, each at its interval."""
+        if now_ms >= self._retention_due_ms[directory]:
+            self._retention_due_ms[directory] = now_ms + self._retention_interval_ms
+            self._roll_due_ms[directory] = now_ms
+            deadlines = self._agenda(directory).retention
+            await self._visit(deadlines, expiry_timestamp_ms(self._clock), self._apply_retention)
+        if now_ms >= self._roll_due_ms[directory]:
+            self._roll_due_ms[directory] = now_ms + ROLL_INTERVAL_MS
+            await self._visit(self._agenda(directory).rolls, self._clock.timestamp_ms(), _roll)
+        if now_ms >= self._producers_due_ms[directory]:
+            self._producers_due_ms[directory] = now_ms + self._producer_check_interval_ms
+            seen_ms = expiry_timestamp_ms(self._clock) - self.producer_expiration_ms
+            await self._visit(self._agenda(directory).producers, seen_ms, self._expire_producers)
+
+    async def _visit(
+        self, deadlines: Deadlines, timestamp_ms: int, work: Callable[[Log], int]
+    ) -> None:
+        """Call `work` with each log that is due. It returns the log's next deadline."""
+
+        def visit(log: Log) -> None:
+            if log.usable and self._logs.holds(log):
+                deadlines.set(log, work(log))
+
+        await for_each(deadlines.take_due(timestamp_ms), visit)
+
     async def apply_retention(self) -> None:
-        """Do step 3 in all logs, without waiting for its intervals."""
-        await for_each(self._logs.all(), self._apply_retention)
-        await for_each(self._logs.all(), self._expire_producers)
+        """Do step 3 in all logs, without waiting for its intervals and deadlines."""
+
+        def age(log: Log) -> None:
+            for work in (self._apply_retention, _roll, self._expire_producers):
+                if log.usable:
+                    work(log)
+
+        await for_each(self._logs.all(), age)
         for directory in self._directories.all:
             while await self._limit_replay(directory):
                 pass
         await asyncio.get_running_loop().run_in_executor(self._writer, self.commit)
 
-    def _apply_retention(self, log: Log) -> None:
-        if log.usable:
-            self._delete_old(log, expiry_timestamp_ms(self._clock))
-            _roll(log)
+    def _apply_retention(self, log: Log) -> int:
+        self._delete_old(log, expiry_timestamp_ms(self._clock))
+        return log.retention_deadline_ms(self._logs.hold(log))
 
-    def _expire_producers(self, log: Log) -> None:
-        if log.usable:
-            log.expire_producers(expiry_timestamp_ms(self._clock), self.producer_expiration_ms)
+    def _expire_producers(self, log: Log) -> int:
+        log.expire_producers(expiry_timestamp_ms(self._clock), self.producer_expiration_ms)
+        seen_ms = log.producers.oldest_seen_ms()
+        return NEVER if seen_ms is None else seen_ms
 
     def _delete_old(self, log: Log, timestamp_ms: int) -> None:
         before, hold = log.size_bytes, self._logs.hold(log)
@@ -379,11 +417,6 @@ class Housekeeping:
 
     # Files
 
-    def _release_cold(self, log: Log) -> None:
-        log.release_cold()
-        if _has_work(log):  # a reader rebuilt a damaged index, which a sync has to save
-            self._watched[log] = None
-
     def _unlink(self, directory: LogDirectory, logs: Sequence[Log]) -> None:
         now_ms, is_full = self._clock.now_ms(), directory.free_space.full
         for log in logs:
@@ -410,10 +443,8 @@ class Housekeeping:
             # A replica that nobody reads would otherwise remember every transaction.
             log.producers.forget_decided(self._logs.high_watermark(log))
             log.note_checkpoint()
-            if log.replay.work:
-                self._replayed[log.directory][log] = None
         if not _has_work(log):
-            self._watched.pop(log, None)
+            self._logs.agendas[log.directory].watched.pop(log, None)
 
     def note_checkpoints(self) -> None:
         """Note the checkpoints of all logs. `commit` writes them."""
@@ -448,19 +479,18 @@ def _try_writing(log: Log) -> bool:
     return log.recorder.is_start_saved
 
 
-def _roll(log: Log) -> None:
-    if log.usable and not log.directory.free_space.full:
+def _roll(log: Log) -> int:
+    if not log.directory.free_space.full:
         with contextlib.suppress(ProtocolError):  # the next append reports the fault of the disk
             log.roll_if_old()
+    return log.roll_deadline_ms()
 
 
 def _has_work(log: Log) -> bool:
     """Whether a later round has to sync or remove something, even if the log does not change."""
-    config = log.config
-    must_sync = config.flush_ms < NEVER or config.flush_messages < NEVER
     return (
         log.has_removed_files
-        or (must_sync and log.log_end_offset > log.recovery_point)
+        or (log.config.has_flush_limit and log.log_end_offset > log.recovery_point)
         or _has_sealed_dirt(log)
     )
 

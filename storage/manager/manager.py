@@ -82,7 +82,7 @@ class LogManager:
         self.vfs = vfs
         self._directories = directories
         self._clock = clock
-        self._logs = OpenLogs(self.checkpoints)
+        self._logs = OpenLogs(self.checkpoints, self.directories)
         self._retired = RetiredFolders()
         self._folders = Folders(vfs)
         self._folders_lock = threading.Lock()
@@ -197,6 +197,9 @@ class LogManager:
 
     def logs(self) -> list[Log]:
         return self._logs.all()
+
+    def compacted_logs(self) -> list[Log]:
+        return self._logs.compacted()
 
     def get_log(self, topic_id: Uuid, partition: int) -> Log | None:
         return self._logs.get((topic_id, partition))

@@ -12,19 +12,18 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from operator import attrgetter
 from threading import Condition, Lock
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from ottla.core.identifiers import Uuid
 from storage.checkpoints.cache import Checkpoints
 from storage.directories.directory import LogDirectory
+from storage.log.log import Log
 from storage.log.retention import NO_HOLD, Hold
-
-if TYPE_CHECKING:
-    from storage.log.log import Log
+from storage.manager.agenda import Agenda
 
 PartitionKey: TypeAlias = tuple[Uuid, int]
 
@@ -34,7 +33,7 @@ _KEY = attrgetter("key")
 class OpenLogs:
     """The open logs. This also holds which logs changed, and which high watermarks moved."""
 
-    def __init__(self, checkpoints: Checkpoints) -> None:
+    def __init__(self, checkpoints: Checkpoints, directories: Iterable[LogDirectory]) -> None:
         self.hold: Callable[[Log], Hold] = lambda _: NO_HOLD
         """Only the event loop calls it."""
         self._checkpoints = checkpoints
@@ -44,9 +43,8 @@ class OpenLogs:
         self._opening: set[PartitionKey] = set()
         self._high_watermarks: dict[Log, int] = {}
         self._counts: Counter[LogDirectory] = Counter()
-        self._changed: dict[Log, None] = {}
-        # Every append calls this. It is one dictionary operation, so it needs no lock.
-        self._note_change = self._changed.setdefault
+        self.agendas = {directory: Agenda(self.holds) for directory in directories}
+        self._compacted: dict[Log, None] = {}
 
     def __len__(self) -> int:
         return len(self._logs)
@@ -72,9 +70,17 @@ class OpenLogs:
         with self._lock:
             return self._counts.copy()
 
-    def take_changed(self) -> list[Log]:
-        """Return the logs that were opened or changed since the last call."""
-        return [self._changed.popitem()[0] for _ in range(len(self._changed))][::-1]
+    def compacted(self) -> list[Log]:
+        """Return the logs whose `cleanup.policy` contains compact."""
+        with self._lock:
+            return [*self._compacted]
+
+    def _note_settings(self, log: Log) -> None:
+        with self._lock:
+            if log.config.compacts and self.holds(log):
+                self._compacted[log] = None
+            else:
+                self._compacted.pop(log, None)
 
     @contextmanager
     def opening(self, key: PartitionKey) -> Iterator[None]:
@@ -92,25 +98,29 @@ class OpenLogs:
 
     def put(self, key: PartitionKey, log: Log) -> None:
         """Add a log, or replace the log with this key."""
+        agenda = self.agendas[log.directory]
+        log.on_change, log.appended = agenda.changed.setdefault, agenda.appended
+        log.on_configured, log.high_watermarks = self._note_settings, self._high_watermarks
         with self._lock:
-            self._detach(key)
-            self._logs[key] = log
+            replaced, self._logs[key] = self._logs.get(key), log
+            self._detach(replaced)
             self._counts[log.directory] += 1
-        log.on_change = self._note_change
-        log.high_watermarks = self._high_watermarks
-        self._note_change(log)
+        self._note_settings(log)
+        log.on_change(log)
 
     def remove(self, key: PartitionKey) -> Log | None:
         """Remove a log and its high watermark. Returns the log."""
         with self._lock:
-            self._detach(key)
-            return self._logs.pop(key, None)
+            self._detach(log := self._logs.pop(key, None))
+            return log
 
-    def _detach(self, key: PartitionKey) -> None:
-        if (log := self._logs.get(key)) is not None:
+    def _detach(self, log: Log | None) -> None:
+        if log is not None:
             self._counts[log.directory] -= 1
-            log.high_watermarks = {}
+            log.high_watermarks, log.appended = {}, {}
             self._high_watermarks.pop(log, None)
+            self._compacted.pop(log, None)
+            log.on_change(log)  # its agenda then forgets it
 
     def high_watermark(self, log: Log) -> int:
         """Return the newest known high watermark of a log, limited to the log's offsets.
@@ -132,6 +142,9 @@ class OpenLogs:
                 zip(map(_KEY, moved), moved.values(), strict=True)
             )
             self._high_watermarks.clear()
+        # A replica that nobody reads would otherwise remember every transaction.
+        for log in filter(attrgetter("producers.has_transactions"), moved):
+            log.producers.forget_decided(self.high_watermark(log))
 
 
 class RetiredFolders:
@@ -140,6 +153,9 @@ class RetiredFolders:
     def __init__(self) -> None:
         self._lock = Lock()
         self._folders: list[tuple[int, str]] = []
+
+    def __len__(self) -> int:
+        return len(self._folders)
 
     def add(self, due_ms: int, path: str) -> None:
         with self._lock:

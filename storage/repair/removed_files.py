@@ -16,7 +16,7 @@ import contextlib
 import io
 import logging
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from ottla.core.errors import DecodeError
 from storage import names
@@ -46,6 +46,14 @@ def is_removed(vfs: Vfs, log: Log) -> bool:
 
 def find_removed(vfs: Vfs, logs: Iterable[Log]) -> list[Log]:
     return [log for log in logs if is_removed(vfs, log)]
+
+
+def find_missing(vfs: Vfs, paths: Mapping[Log, str]) -> list[Log]:
+    """The same, faster, for logs whose active segments had these files a moment ago."""
+    try:
+        return find_removed(vfs, [log for log, path in paths.items() if not vfs.exists(path)])
+    except OSError:
+        return find_removed(vfs, paths)
 
 
 def is_detached(vfs: Vfs, segment: Segment) -> bool:

@@ -22,7 +22,7 @@ _IN_FLIGHT_BYTES_MIN: Final = 4 * MIB
 
 
 class Use(Enum):
-    """The kinds of buffers. docs/deploy/production.md says what happens at each bound."""
+    """The kinds of buffers. docs/reference/limits.md says what happens at each bound."""
 
     CONNECTIONS = auto()
     SOCKETS = auto()

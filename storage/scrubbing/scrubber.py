@@ -93,15 +93,21 @@ class Scrubber:
             for one in self.directories:
                 group.create_task(one.run())
             while True:
-                logs = self.logs.logs()
-                paths = [cut.path for log in logs for cut in log.cut_files if not cut.is_torn]
-                del logs  # a deleted log must not stay open meanwhile
-                with contextlib.suppress(OSError):
-                    self._cut_files = paths and await asyncio.to_thread(self._existing, paths)
+                if any(directory.cut_paths for directory in self.logs.directories):
+                    with contextlib.suppress(OSError):
+                        self._cut_files = await asyncio.to_thread(self._prune_cut_paths)
                 await asyncio.sleep(TICK_MS / 1000)
 
-    def _existing(self, paths: list[str]) -> list[str]:
-        return [path for path in paths if self.logs.vfs.exists(path)]
+    def _prune_cut_paths(self) -> list[str]:
+        """Forget the files that are removed, and return the others."""
+        existing = []
+        for directory in self.logs.directories:
+            for path in [*directory.cut_paths]:
+                if self.logs.vfs.exists(path):
+                    existing.append(path)
+                else:
+                    del directory.cut_paths[path]
+        return existing
 
     def start(self, topic: str | None = None) -> None:
         """Request a pass over one topic, or over everything."""

@@ -5,10 +5,15 @@ from __future__ import annotations
 import threading
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol
+from weakref import WeakKeyDictionary
 
 COUNT_MAX: Final = 1024
 _ATTEMPTS_MAX: Final = 64  # in one call of `trim`
+
+
+class Releasable(Protocol):
+    def release_cold(self) -> None: ...
 
 
 class OpenSegments:
@@ -17,6 +22,7 @@ class OpenSegments:
     def __init__(self, count_max: int = COUNT_MAX) -> None:
         self.count_max = count_max
         self._closers: OrderedDict[str, Callable[[], bool]] = OrderedDict()
+        self._warm: WeakKeyDictionary[Releasable, None] = WeakKeyDictionary()
         self._lock = threading.Lock()
 
     def limit(self, files_max: int) -> None:
@@ -32,6 +38,16 @@ class OpenSegments:
         with self._lock:
             self._closers[path] = close
             self._closers.move_to_end(path)
+
+    def note_warm(self, segments: Releasable) -> None:
+        """The sealed segments of a log may hold files or memory. Any thread may call this."""
+        with self._lock:
+            self._warm[segments] = None
+
+    def take_warm(self) -> list[Releasable]:
+        with self._lock:
+            warm, self._warm = self._warm, WeakKeyDictionary()
+        return [*warm]
 
     def trim(self) -> None:
         """Close those that were opened first. Only the thread that owns the logs may call this."""

@@ -84,6 +84,8 @@ class Segments:
             segment.on_open = self._on_open
             if segment.open_file is not None and segment is not segments[-1]:
                 self._on_open(segment)
+        if len(segments) > 1:
+            self._open.note_warm(self)
         self._set_active()
 
     def _set_active(self) -> None:
@@ -158,9 +160,19 @@ class Segments:
         if number >= len(self._bases) - 1 or self._bases[number] != base_offset:
             return True
         segment = self._segments[number]
-        if not self._writes.has_slow_steps:  # see `Log.release_cold`
+        if not self._writes.has_slow_steps:  # see `release_cold`
             segment.drop_files()
         return segment.open_file is None
+
+    def release_cold(self) -> None:
+        """Close the files of rolled segments that nobody has read since the last call."""
+        rolled = self.rolled()
+        must_wait = self._writes.has_slow_steps  # a name may still belong to another file
+        if must_wait or any(one.used or one.dirty or one.open_file is not None for one in rolled):
+            self._open.note_warm(self)
+        if not must_wait:
+            for segment in rolled:
+                segment.release()
 
     def create_active(self) -> None:
         """Queue the creation of the active segment's file."""
@@ -211,6 +223,8 @@ class Segments:
 
     def with_aborts(self, offset: int) -> Iterator[Segment]:
         """Yield the segments that may have abort markers at or above `offset`."""
+        if offset < self.active.base_offset:
+            self._open.note_warm(self)
         return self._summary.with_aborts(self._segments, self._number_at(offset))
 
     def may_be_transactional(self, offset: int, end_offset: int) -> bool:
@@ -401,6 +415,8 @@ class Segments:
 
 
 def _note_open(open_segments: OpenSegments, owner: weakref.ref[Segments], segment: Segment) -> None:
+    if (warm := owner()) is not None:
+        open_segments.note_warm(warm)
     base_offset = segment.base_offset
     open_segments.add(
         segment.path, lambda: (segments := owner()) is None or segments.close_files(base_offset)

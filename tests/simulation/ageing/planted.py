@@ -83,7 +83,7 @@ def _outdated_replica_continues() -> list[Patch]:
 
 
 def _rolls_only_at_an_append() -> list[Patch]:
-    return [(housekeeping, "_roll", lambda _: None)]
+    return [(housekeeping, "_roll", lambda _: NEVER)]
 
 
 def _start_makes_producers_young() -> list[Patch]:

@@ -368,7 +368,7 @@ def test_in_a_process_of_its_own(tmp_path: Path) -> None:
     before = records_of(log)
 
     class Committed:
-        def logs(self) -> list[Log]:
+        def compacted_logs(self) -> list[Log]:
             return [log]
 
         def high_watermark(self, log: Log) -> int:

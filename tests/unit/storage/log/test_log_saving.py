@@ -120,8 +120,9 @@ def test_cold_files_are_closed_and_opened_again() -> None:
     log = disk.open()
     fill(log, 12)
     log.flush_sealed()
-    log.release_cold()
-    log.release_cold()
+    for _ in range(2):
+        for segments in log.directory.open_segments.take_warm():
+            segments.release_cold()
     assert log.segments[0]._file is None
     assert offsets(log) == list(range(12))
 

@@ -1,0 +1,116 @@
+"""Which logs of one directory housekeeping has to visit, so that it can leave the others alone.
+
+A log reports two kinds of news, each with one dictionary operation:
+
+    appended    It has new batches within the limits of its active segment. That is frequent,
+                and needs no visit unless the log has `flush.messages` or `flush.ms`.
+    changed     Anything else: a roll, a sync, new settings, a failure. The log is then *watched*,
+                and visited in each round, until it is checkpointed and has no work left.
+
+Work that comes due with time has `Deadlines`. News voids a log's deadline, and the next visit
+computes a new one. Only `changed` may be used by another thread than the event loop's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from operator import attrgetter
+
+from storage import names
+from storage.config import NEVER
+from storage.log.log import Log
+from storage.log.replay_limit import Backlog
+
+
+class Deadlines:
+    """When each log needs the next visit of one kind, in wall time."""
+
+    def __init__(self) -> None:
+        self._due: dict[Log, object] = {}
+        self._deadlines: dict[Log, int] = {}
+        self._earliest_ms = NEVER
+        self._taken_ms = -NEVER
+
+    def void(self, logs: Mapping[Log, object]) -> None:
+        """Make the keys of `logs` due."""
+        self._due.update(logs)
+
+    def set(self, log: Log, deadline_ms: int) -> None:
+        """Call this after each visit. An early deadline only costs another visit."""
+        if deadline_ms <= self._taken_ms:
+            self._due[log] = None
+        elif deadline_ms < NEVER:
+            self._deadlines[log] = deadline_ms
+            self._earliest_ms = min(self._earliest_ms, deadline_ms)
+
+    def forget(self, log: Log) -> None:
+        self._due.pop(log, None)
+        self._deadlines.pop(log, None)
+
+    def take_due(self, timestamp_ms: int) -> list[Log]:
+        """A clock that was set back voids all deadlines, since they may include its error."""
+        limit_ms = NEVER if timestamp_ms < self._taken_ms else timestamp_ms
+        self._taken_ms = timestamp_ms
+        if limit_ms >= self._earliest_ms:
+            for log in [log for log, at_ms in self._deadlines.items() if at_ms <= limit_ms]:
+                self._due[log] = self._deadlines.pop(log)
+            self._earliest_ms = min(self._deadlines.values(), default=NEVER)
+        due, self._due = self._due, {}
+        return [*due]
+
+
+class Agenda:
+    """`is_open` returns whether a log is still one of the broker's."""
+
+    def __init__(self, is_open: Callable[[Log], bool]) -> None:
+        self.appended: dict[Log, str] = {}
+        """With the path of the file that has received the batches."""
+        self.changed: dict[Log, None] = {}
+        self.watched: dict[Log, None] = {}
+        self.failed: dict[Log, None] = {}
+        """Logs whose replicas may not know yet that they are offline."""
+        self.active_paths: dict[Log, str] = {}
+        """The file of each log's active segment."""
+        self.recent_paths: dict[Log, str] = {}
+        """The same for the logs with news since the last check for removed files."""
+        self.retention = Deadlines()
+        self.rolls = Deadlines()
+        self.producers = Deadlines()
+        """Its deadlines lack `producer.id.expiration.ms`, which may change at any time."""
+        self.replays: Backlog[Log] = Backlog()
+        self._is_open = is_open
+
+    def collect(self) -> None:
+        """Apply the news. Call this before reading any other field."""
+        if self.appended:
+            self._note_news(self.appended)
+            synced = filter(attrgetter("config.has_flush_limit"), self.appended)
+            self.watched.update(dict.fromkeys(synced))
+            self.appended.clear()
+        if self.changed:
+            for log in reversed([self.changed.popitem()[0] for _ in range(len(self.changed))]):
+                if self._is_open(log):
+                    self._note_change(log)
+                else:
+                    self._forget(log)
+
+    def _note_news(self, paths: Mapping[Log, str]) -> None:
+        self.recent_paths.update(paths)
+        self.retention.void(paths)
+        self.producers.void(paths)
+        self.replays.add(paths)
+
+    def _note_change(self, log: Log) -> None:
+        paths = {log: log.active_segment.file_path(names.LOG_SUFFIX)}
+        self._note_news(paths)
+        self.active_paths.update(paths)
+        self.rolls.void(paths)
+        self.watched[log] = None
+        if log.fault is not None or log.directory.offline:
+            self.failed[log] = None
+
+    def _forget(self, log: Log) -> None:
+        for logs in (self.watched, self.failed, self.active_paths, self.recent_paths):
+            logs.pop(log, None)
+        for schedule in (self.retention, self.rolls, self.producers, self.replays):
+            schedule.forget(log)
