@@ -20,7 +20,14 @@ from tests.benchmark.compare.kafka_system import kafka_versions
 from tests.benchmark.compare.samples import KAFKA, OTTLA, Sample, figures_of
 from tests.benchmark.compare.session import WarmUp
 from tests.benchmark.recorded import Parser
-from tests.benchmark.services.cases import DEFAULT, PARTITIONS, Case, measure, overload_failures, warm_up
+from tests.benchmark.services.cases import (
+    DEFAULT,
+    PARTITIONS,
+    Case,
+    measure,
+    overload_failures,
+    warm_up,
+)
 from tests.benchmark.services.clusters import FLOOR, RELEASE, Target, running
 from tests.benchmark.services.load import CLIENTS, command_of, started
 from tests.support.waiting import WaitTimeoutError
