@@ -14,6 +14,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final
 
+from broker.common import resolved
 from broker.common.settings.declared import values
 from broker.common.settings.loading import with_values
 from broker.server.settings import NodeSettings
@@ -73,6 +74,7 @@ def reloaded(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSet
     before, after = _all_values(running), _all_values(wanted)
     changed = {name for name in {*before, *after} if before.get(name) != after.get(name)}
     logging.getLogger().setLevel(wanted.process_log.level.upper())
+    resolved.invalidate()
     logger.info("reloaded the settings; applied: %s", _names(changed & RELOADED) or "nothing")
     if changed - RELOADED:
         logger.warning("these changes need a restart: %s", _names(changed - RELOADED))

@@ -260,9 +260,6 @@ class ReplicaFeed:
         for subscription in self.subscriptions:
             subscription.session.appended(subscription, size)
 
-    def flush(self) -> None:
-        """Does nothing: the streams send at the end of the turn."""
-
     def state_changed(self) -> None:
         for subscription in self.subscriptions:
             subscription.session.mark_state(subscription)

@@ -67,6 +67,20 @@ class Appended:
     duplicate: bool
 
 
+class ReadPosition(Protocol):
+    """Where a consumer reads in one partition."""
+
+    fetch_offset: int
+    current_leader_epoch: int
+    """-1 means unchecked."""
+
+
+class ReadOptions(Protocol):
+    committed_only: bool
+    may_follow: bool
+    """Whether a follower may serve the consumer (KIP-392)."""
+
+
 class FetchWaiter(Protocol):
     """A reader that waits for new data in a partition."""
 

@@ -15,7 +15,14 @@ from ottla.record.control import end_transaction_batch
 from storage.runtime.lookups import NotDownloaded
 
 if TYPE_CHECKING:
-    from broker.replication.interfaces import Offsets, ReadableLog, TieredLog, TransactionMarker
+    from broker.replication.interfaces import (
+        Offsets,
+        ReadableLog,
+        ReadOptions,
+        ReadPosition,
+        TieredLog,
+        TransactionMarker,
+    )
     from storage.log.log import Append, Log, LogSlice
     from storage.log.message_rules import Prepared
     from storage.segments.transaction_index import AbortedTransaction
@@ -301,12 +308,7 @@ class Partition(Replica):
             raise
 
     def read_recent(
-        self,
-        offset: int,
-        max_bytes: int,
-        current_leader_epoch: int,
-        committed_only: bool,
-        may_follow: bool = False,
+        self, position: ReadPosition, reader: ReadOptions, max_bytes: int
     ) -> tuple[Offsets, bytes] | None:
         """Serve a fetch from the cache of recent batches, which never contains aborted records.
 
@@ -317,12 +319,12 @@ class Partition(Replica):
             return None
         if self._readable is None or checked.is_on:
             self._resolve_readable()
-        offsets = self._readable
-        if offsets is None or current_leader_epoch not in (self.machine.leader_epoch, -1):
+        offsets, offset = self._readable, position.fetch_offset
+        if offsets is None or position.current_leader_epoch not in (self.machine.leader_epoch, -1):
             return None
-        if offset < offsets[2] or not (may_follow or self.machine.role is Role.LEADER):
+        if offset < offsets[2] or not (reader.may_follow or self.machine.role is Role.LEADER):
             return None
-        if offset == (end_offset := offsets[committed_only]):
+        if offset == (end_offset := offsets[reader.committed_only]):
             return offsets, b""
         batches = self.feed.recent.read(offset, end_offset, max_bytes, self.host.clock.now_ms())
         return None if batches is None else (offsets, batches)

@@ -464,7 +464,7 @@ def _authorizer(
         cache,
         super_users=settings.super_principals(),
         allow_if_no_acl=settings.allow_if_no_acl,
-        on_change=sessions.read_all_again,
+        on_change=sessions.wake_all,
     )
 
 

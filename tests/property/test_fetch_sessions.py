@@ -8,12 +8,13 @@ import random
 import pytest
 
 from broker.api.fetching.sessions import FetchSessionCache
-from broker.api.handlers import fetch
+from broker.api.handlers import fetch, fetch_reader
 from broker.api.security.access import Operation, ResourceType
+from broker.common import resolved
 from broker.replication.feed import RecentBatches, next_offset_of
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.replica import Replica
-from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.errors import ErrorCode, InvariantError, ProtocolError
 from ottla.protocol.messages.fetch_request import FetchPartition
 from ottla.record.batch import iter_headers
 from ottla.record.build import build_batch
@@ -262,8 +263,9 @@ PLANTED = {
         f"no wake-up in {name}": (Replica, name, _without_waking(getattr(Replica, name)))
         for name in ("moved", "_rewritten", "apply", "_end")
     },
-    "no wake-up for rights": (FetchSessionCache, "read_all_again", lambda _: None),
-    "all readers are alike": (fetch, "reader_of", lambda *_: "anybody"),
+    "no wake-up for rights": (FetchSessionCache, "wake_all", lambda _: None),
+    "rights stay resolved": (resolved, "invalidate", lambda: None),
+    "all readers are alike": (fetch_reader, "key_of", lambda *_: "anybody"),
     "a backlog is idle": (
         fetch.Fetch,
         "_is_idle",
@@ -276,7 +278,7 @@ PLANTED = {
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_planted_fault_is_found(name, monkeypatch):
     monkeypatch.setattr(*PLANTED[name])
-    with contextlib.suppress(AssertionError):
+    with contextlib.suppress(AssertionError, InvariantError):
         for seed in range(100):
             run(seed)
         pytest.fail("no seed found it")

@@ -15,6 +15,7 @@ import logging
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from broker.common import resolved
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.config_spec import ConfigType, shown
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -92,6 +93,7 @@ def alter_loggers(
             "that of its parent" if level == logging.NOTSET else _level_name(level),
         )
         loggers[name].setLevel(level)
+    resolved.invalidate()
 
 
 def _loggers() -> dict[str, logging.Logger]:

@@ -7,31 +7,29 @@ Each partition of a session is in one of two states:
     changed   Every fetch reads it: it is new, its replica has reported a change, the client has
               sent another offset, or its last read found records, a backlog or an error.
 
-Only `note_read` makes a partition idle, without a pause after the read. A response never does, so a
-response that is throttled, cancelled or lost cannot hide records.
+A read makes a partition idle, without a pause in between (`note_read`, `keep_changed`). So does a
+request for the end offset of the last read, if the replica has reported nothing since (`move`). A
+response never does, so a response that is throttled, cancelled or lost cannot hide records.
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import count
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
-from ottla.core.identifiers import Uuid
 from ottla.core.slicing import FREE_STEPS, detach, pause
 
 if TYPE_CHECKING:
     from broker.api.fetching.history import FetchHistory
+    from broker.api.fetching.wire import Codec, PartitionKey, Position, TopicKey
     from broker.replication.interfaces import Offsets
     from broker.replication.partition import Partition
 
 NO_SESSION: Final = 0
 
-TopicKey: TypeAlias = "str | Uuid"
-"""The topic's name in Fetch 0 to 12, and its id in later versions."""
-PartitionKey: TypeAlias = tuple[TopicKey, int]
 Fetcher: TypeAlias = tuple[str, str]
 """The id and the host of a client."""
 
@@ -63,30 +61,51 @@ class FetchedPartition:
     session: FetchSession | None = None
     replica: Partition | None = None
     """Set while that replica will call `wake`."""
+    reader: Hashable = None
+    """The `Reader.key` for which the rights were checked and `replica` was looked up."""
+    idle_offset: int | None = None
+    """A fetch from this offset would find nothing to send. None: unknown."""
     request_bytes: bytes = b""
     response_bytes: bytes = b""
     """Only an `ImplicitSession` uses these two."""
+
+    @classmethod
+    def at(cls, topic: TopicKey, position: Position) -> FetchedPartition:
+        index, leader_epoch, fetch_offset, bytes_max = position
+        return cls(topic, index, fetch_offset, bytes_max, leader_epoch)
 
     @property
     def key(self) -> PartitionKey:
         return self.topic, self.index
 
     def wake(self) -> None:
-        """One report is enough until the next read, so an abandoned session costs nothing."""
-        self.unsubscribe()
+        """A second report without a fetch ends the subscription, so that an abandoned session
+        costs nothing."""
+        self.idle_offset = None
         if (session := self.session) is not None:
+            if self in session.changed and not session.waiters:
+                self.unsubscribe()
             session.changed[self] = None
             for waiter in session.waiters:
                 waiter.wake(self)
 
+    def subscribe(self, replica: Partition) -> None:
+        if self.replica is not replica:
+            self.unsubscribe()
+            self.replica = replica
+            replica.add_waiter(self)
+
     def unsubscribe(self) -> None:
         if self.replica is not None:
             self.replica.remove_waiter(self)
-            self.replica = None
+            self.replica = self.reader = self.idle_offset = None
 
 
 class FetchSession:
     """The partitions of a client. A fetch without a session has one that is closed already."""
+
+    lists_all = False
+    """Whether each response also includes the idle partitions."""
 
     def __init__(self, by_topic_id: bool, owner: str = "") -> None:
         self.owner = owner
@@ -103,7 +122,7 @@ class FetchSession:
         self.partitions: dict[PartitionKey, FetchedPartition] = {}
         self.changed: dict[FetchedPartition, None] = {}
         self.reader: Hashable = None
-        """Who has read the idle partitions, and how. For any other reader, all have changed."""
+        """The `Reader.key` of the last read. For any other reader, all partitions have changed."""
         self.waiters: dict[Waiter, None] = {}
         self._ranks = count()
         self._removals = 0
@@ -118,7 +137,24 @@ class FetchSession:
             held.bytes_max = requested.bytes_max
             held.current_leader_epoch = requested.current_leader_epoch
             held.last_fetched_epoch = requested.last_fetched_epoch
+            held.reader = held.idle_offset = None  # a last fetched epoch needs the handler
         self.changed[held] = None
+        return held
+
+    def move(self, topic: TopicKey, position: Position) -> FetchedPartition | None:
+        """Like `put`, without a new object. None if the session lacks the partition."""
+        held = self.partitions.get((topic, position[0]))
+        if held is None:
+            return None
+        _, leader_epoch, held.fetch_offset, held.bytes_max = position
+        is_alike = leader_epoch == held.current_leader_epoch and held.reader == self.reader
+        if held.fetch_offset == held.idle_offset and is_alike and held.known is not None:
+            self.changed.pop(held, None)
+            self.note_idle(held, held.known)
+        else:
+            held.current_leader_epoch, held.last_fetched_epoch = leader_epoch, -1
+            held.idle_offset = None
+            self.changed[held] = None
         return held
 
     def forget(self, key: PartitionKey) -> None:
@@ -145,24 +181,34 @@ class FetchSession:
         """`idle_at` has the replica's offsets if there is nothing to send."""
         if partition.session is not self:
             return  # another request has removed it during a pause
-        if partition.replica is not replica:
-            partition.unsubscribe()
-            partition.replica = replica
-            replica.add_waiter(partition)
+        partition.subscribe(replica)
         if idle_at is not None:
-            partition.known = idle_at
+            self.note_idle(partition, idle_at)
             self.changed.pop(partition, None)
             self._removals += 1
             if self._removals > FREE_STEPS + len(self.changed):
                 # A dict never shrinks, and each iteration would visit its empty slots.
                 self.changed, self._removals = dict.fromkeys([*self.changed]), 0
 
+    def note_idle(self, partition: FetchedPartition, offsets: Offsets) -> None:
+        partition.known = offsets
+
+    def keep_changed(self, partitions: Iterable[FetchedPartition]) -> None:
+        """All changed partitions were just read, and only these are not idle."""
+        self.changed = dict.fromkeys(partitions)
+
+    def response(self, codec: Codec, changed: Mapping[FetchedPartition, bytes]) -> bytes:
+        """`changed` has the encoded form of each partition that is not idle."""
+        topics: dict[TopicKey, list[bytes]] = {}
+        for partition, data in changed.items():
+            topics.setdefault(partition.topic, []).append(data)
+        return codec.encode(self.session_id, topics.items())
+
     def note_records_sent(self, partition: FetchedPartition) -> None:
         """Serve it last, so that all get their turn even if responses are full (KIP-227)."""
         partition.rank = next(self._ranks)
 
-    def read_all_again(self) -> None:
-        self.reader = None
+    def wake_all(self) -> None:
         for waiter in self.waiters:
             waiter.wake(None)
 

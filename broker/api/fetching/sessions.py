@@ -22,6 +22,7 @@ import asyncio
 import random
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -30,18 +31,17 @@ from broker.api.fetching.fetched_partitions import (
     FetchedPartition,
     Fetcher,
     FetchSession,
-    PartitionKey,
-    TopicKey,
 )
 from broker.api.fetching.history import FetchHistory
 from broker.api.fetching.implicit_session import ImplicitSession
-from broker.api.fetching.wire import Request, partition_size
+from broker.api.fetching.wire import PartitionKey, TopicKey
 from broker.common.fair_share import Budget, Holders, owner_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 from storage.runtime.memory import Use, budget
 
 if TYPE_CHECKING:
+    from broker.api.fetching.wire import Codec, Topic
     from broker.api.security.session import Session
     from broker.replication.interfaces import Offsets
 
@@ -52,6 +52,7 @@ _PARTITION_BYTES: Final = 700
 _EPOCH_MAX: Final = 2**31 - 1
 FINAL_EPOCH: Final = -1
 INITIAL_EPOCH: Final = 0
+_BYTES_OF_TOPIC: Final = itemgetter(1)
 
 
 class FetchContext(NamedTuple):
@@ -130,14 +131,8 @@ class FetchSessionCache:
         FETCH_SESSION_TOPIC_ID_ERROR if the client changed between topic names and topic ids.
         """
         if session_epoch not in (FINAL_EPOCH, INITIAL_EPOCH):
-            session = self.advance(
-                session_id,
-                session_epoch,
-                by_topic_id=by_topic_id,
-                partitions=partitions,
-                forgotten=forgotten,
-                now_ms=now_ms,
-            )
+            session = self.advance(session_id, session_epoch, by_topic_id, now_ms)
+            self.update(session, partitions, forgotten)
             return FetchContext(session, is_full=False)
         self.close(session_id)
         session = FetchSession(by_topic_id, owner)
@@ -149,16 +144,9 @@ class FetchSessionCache:
         return FetchContext(session, is_full=True)
 
     def advance(
-        self,
-        session_id: int,
-        session_epoch: int,
-        *,
-        by_topic_id: bool,
-        partitions: Iterable[FetchedPartition],
-        forgotten: Iterable[PartitionKey],
-        now_ms: int,
+        self, session_id: int, session_epoch: int, by_topic_id: bool, now_ms: int
     ) -> FetchSession:
-        """`context` for an incremental request."""
+        """Begin an incremental request. The errors of `context` change nothing."""
         session = self._sessions.get(session_id)
         if session is None:
             raise ProtocolError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
@@ -169,6 +157,15 @@ class FetchSessionCache:
         session.epoch = session.epoch + 1 if session.epoch < _EPOCH_MAX else 1
         session.used_ms = now_ms
         self._open.move_to_end(session)
+        return session
+
+    def update(
+        self,
+        session: FetchSession,
+        partitions: Iterable[FetchedPartition],
+        forgotten: Iterable[PartitionKey],
+    ) -> None:
+        """Add, move and remove the partitions that an incremental request names."""
         has_grown = False
         for requested in paced(partitions):  # another request may close the session in a pause
             if session.put(requested) is requested and not session.is_closed:
@@ -181,47 +178,48 @@ class FetchSessionCache:
         if not session.partitions or (has_grown and not self._partitions.allows(session.owner, 0)):
             # This request is still served. Its response tells the client to start a new session.
             self._remove(session)
-        return session
 
     def implicit(
-        self, client: Session, request: Request, version: int, now_ms: int
+        self, client: Session, codec: Codec, committed_only: bool, topics: list[Topic], now_ms: int
     ) -> ImplicitSession | None:
         """Apply a request without a session to that of its connection. None: that cannot serve it.
 
         Its partitions count against the limit of all sessions.
         """
-        session, committed_only = self._implicit.get(client), request.isolation_level == 1
+        session = self._implicit.get(client)
         if session is not None and session.waiters:
             return None
-        if (
-            session is None
-            or session.is_closed
-            or session.version != version
-            or session.committed_only != committed_only
-        ):
-            if client not in self._implicit:
-                closed = asyncio.get_running_loop().create_future()
-                closed.add_done_callback(lambda _: self._close(self._implicit.pop(client)))
-                client.cancel_on_close(closed)
-            self._close(session)
-            owner = owner_of(client.principal, client.host)
-            session = self._implicit[client] = ImplicitSession(version, committed_only, owner)
-            self._begin(session, (client.client_id or "", client.host), now_ms)
-            session.is_closed, self._open[session] = False, None
+        is_usable = session is not None and session.codec is codec and not session.is_closed
+        if session is None or not is_usable or session.committed_only != committed_only:
+            session = self._open_implicit(client, codec, committed_only, now_ms)
         session.used_ms = now_ms
         self._open.move_to_end(session)
         before = len(session.partitions)
-        added = sum(len(data) for _, data in request.topics) // partition_size(version) - before
+        added = sum(map(len, map(_BYTES_OF_TOPIC, topics))) // codec.partition_size - before
         while added > 0 and not self._partitions.allows(session.owner, added):
             if not self._evict_unused(now_ms):
                 return None
-        is_complete = session.update(request.topics)
+        is_complete = session.update(topics)
         if growth := len(session.partitions) - before:
             self._partitions.add(session.owner, growth)
             if growth > 0 and not self._partitions.allows(session.owner, 0):
                 self._close(session)  # an unfinished update keeps the former partitions too
                 return None
         return session if is_complete and session.partitions else None
+
+    def _open_implicit(
+        self, client: Session, codec: Codec, committed_only: bool, now_ms: int
+    ) -> ImplicitSession:
+        if client not in self._implicit:
+            closed = asyncio.get_running_loop().create_future()
+            closed.add_done_callback(lambda _: self._close(self._implicit.pop(client)))
+            client.cancel_on_close(closed)
+        self._close(self._implicit.get(client))
+        owner = owner_of(client.principal, client.host)
+        session = self._implicit[client] = ImplicitSession(codec, committed_only, owner)
+        self._begin(session, (client.client_id or "", client.host), now_ms)
+        session.is_closed, self._open[session] = False, None
+        return session
 
     def _begin(self, session: FetchSession, fetcher: Fetcher, now_ms: int) -> None:
         session.fetcher, session.history, session.used_ms = fetcher, self._history, now_ms
@@ -250,10 +248,10 @@ class FetchSessionCache:
         times_ms += [self._history.fetched_ms(fetcher, key) for key in keys]
         return max(now_ms - max(times_ms), 0)
 
-    def read_all_again(self) -> None:
-        """Rights have changed, which no replica reports."""
+    def wake_all(self) -> None:
+        """Let the waiting fetches notice a change of rights, which no replica reports."""
         for session in [*self._all]:
-            session.read_all_again()
+            session.wake_all()
 
     def size(self, session_id: int) -> int:
         """The number of partitions in a session. An unknown session has none."""

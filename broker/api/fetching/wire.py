@@ -6,7 +6,7 @@
     session id · session epoch                      index · error · high watermark
     topics: name or id · partitions:                last stable offset · log start offset
       index · leader epoch · offset                 no aborted transactions
-      last epoch (from 12) · log start · bytes      no preferred replica (from 11) · records
+      no last epoch (from 12) · log start · bytes   no preferred replica (from 11) · records
     forgotten topics · rack (from 11)
 
 Without tagged fields, all partitions of a request have the same size. The generated codec serves
@@ -15,159 +15,141 @@ every other layout.
 
 from __future__ import annotations
 
-import struct
-from collections.abc import Sequence
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import cache, lru_cache
 from struct import Struct
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from broker.api.fetching.fetched_partitions import FetchedPartition, PartitionKey, TopicKey
-from ottla.protocol.wire import write_uvarint
+from broker.common.kafka_fields import CLASSIC, FLEXIBLE, UNUSUAL, Bytes, read_topic_id
+from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
     from broker.replication.interfaces import Offsets
 
 VERSIONS: Final = range(9, 19)
-FLEXIBLE: Final = 12
-BY_TOPIC_ID: Final = 13
+FROM_FOLLOWERS: Final = 11
+"""The first version with racks and preferred read replicas (KIP-392)."""
 TOPICS_MAX: Final = 2_000
-_FORGOTTEN_BYTES_MAX: Final = 4_096
+_FIRST_FLEXIBLE: Final = 12
+_BY_TOPIC_ID: Final = 13
+_WITHOUT_REPLICA_ID: Final = 15
+_END_BYTES_MAX: Final = 4_096
+"""Of the forgotten topics and the rack."""
 
-_START: Final = Struct(">iiibii")
-_CLASSIC: Final = Struct(">iiq8xi")
-_COMPACT: Final = Struct(">iiqi8xix")
+_LIMITS: Final = Struct(">iiib")
 _INDEX: Final = Struct(">i")
-_COUNT: Final = Struct(">I")
-_LENGTH: Final = Struct(">H")
-_RESPONSE_START: Final = Struct(">6xi").pack
-_CLASSIC_DATA: Final = Struct(">i2xqqqi").pack
-_COMPACT_DATA: Final = Struct(">i2xqqqB").pack
+_CLASSIC_PARTITION: Final = Struct(">iiq8xi")
+_FLEXIBLE_PARTITION: Final = Struct(">iiq12xix")
+_ANY: Final = re.compile(rb".*", re.DOTALL)
+_FLEXIBLE_PARTITIONS: Final = re.compile(rb"(?:.{16}\xff{4}.{12}\0)*+\0", re.DOTALL)
+"""The last fetched epoch is -1, and neither the partitions nor their topic have tagged fields."""
+_FLEXIBLE_INDEXES: Final = re.compile(rb".*\0", re.DOTALL)
+_RESPONSE_START: Final = Struct(">6xi")
+_OFFSETS: Final = Struct(">i2xqqq")
 _NO_REPLICA: Final = b"\xff" * 4
-_BYTES: Final = [bytes((value,)) for value in range(256)]
 
+TopicKey: TypeAlias = str | Uuid
+"""The topic's name in Fetch 0 to 12, and its id in later versions."""
+PartitionKey: TypeAlias = tuple[TopicKey, int]
 Topic: TypeAlias = tuple[TopicKey, bytes]
 """With the bytes of its partitions. A request may name a topic several times."""
+Position: TypeAlias = tuple[int, int, int, int]
+"""A partition's index, current leader epoch, fetch offset and maximum of bytes."""
 
 
-class Request(NamedTuple):
+class Options(NamedTuple):
+    """What a consumer repeats in each request. Equal bytes usually give the same object."""
+
     max_wait_ms: int
     min_bytes: int
     max_bytes: int
     isolation_level: int
-    session_id: int
-    session_epoch: int
-    topics: list[Topic]
-    forgotten: list[PartitionKey]
     rack_id: str
+    forgotten: tuple[PartitionKey, ...]
 
 
-def partition_size(version: int) -> int:
-    return _COMPACT.size if version >= FLEXIBLE else _CLASSIC.size
+Request: TypeAlias = tuple[Options, int, int, list[Topic]]
+"""The options, the session id, the session epoch and the topics."""
 
 
-def decode(body: bytes, version: int) -> Request | None:
-    """None if the request has another layout, or is malformed."""
-    is_flexible, size = version >= FLEXIBLE, partition_size(version)
-    try:
-        at = 0 if version >= 15 else 4
-        start = _START.unpack_from(body, at)
-        topics, at = _topics(body, at + _START.size, size, version)
-        if len(body) - at > _FORGOTTEN_BYTES_MAX:
+class Codec:
+    """The layout of one version."""
+
+    def __init__(self, version: int) -> None:
+        is_flexible = version >= _FIRST_FLEXIBLE
+        self.by_topic_id = version >= _BY_TOPIC_ID
+        self._has_rack = version >= FROM_FOLLOWERS
+        self._fields = fields = FLEXIBLE if is_flexible else CLASSIC
+        self._read_topic: Callable[[Bytes, int], tuple[TopicKey, int]] = (
+            read_topic_id if self.by_topic_id else fields.read_text
+        )
+        self._topic: Callable[[Any], bytes] = bytes if self.by_topic_id else fields.text
+        replica_id = "" if version >= _WITHOUT_REPLICA_ID else "4x"
+        self._start = Struct(f">{replica_id}{_LIMITS.size}sii")
+        partition = _FLEXIBLE_PARTITION if is_flexible else _CLASSIC_PARTITION
+        self.partition_size = partition.size
+        self.positions: Callable[[bytes], Iterator[Position]] = partition.iter_unpack
+        """Decodes the bytes of a `Topic`."""
+        self._partitions = _FLEXIBLE_PARTITIONS if is_flexible else _ANY
+        self._indexes = _FLEXIBLE_INDEXES if is_flexible else _ANY
+        self._options = lru_cache(maxsize=64)(self._decode_options)
+        null = b"\0" if is_flexible else b"\xff" * 4
+        no_replica = _NO_REPLICA if self._has_rack else b""
+        self._before_records = {False: null + no_replica, True: fields.count(0) + no_replica}
+        """The list of aborted transactions is empty for `read_committed`, and otherwise null."""
+
+    def decode(self, body: bytes) -> Request | None:
+        """None if the request has another layout, or is malformed."""
+        try:
+            limits, session_id, session_epoch = self._start.unpack_from(body)
+            topics, at = self._topics(body, self._start.size, self.partition_size, self._partitions)
+            return self._options(limits, body[at:]), session_id, session_epoch, topics
+        except UNUSUAL:
             return None
-        gone, at = _topics(body, at, _INDEX.size, version)
-        rack_id, at = _text(body, at, is_flexible) if version >= 11 else ("", at)
-        if at + is_flexible != len(body) or (is_flexible and body[at]):
-            return None
-    except (struct.error, IndexError, ValueError):
-        return None
-    for _, partitions in topics if is_flexible else ():
-        if partitions[size - 1 :: size].strip(b"\0"):  # tagged fields
-            return None
-    forgotten = [(topic, index) for topic, data in gone for (index,) in _INDEX.iter_unpack(data)]
-    return Request._make((*start, topics, forgotten, rack_id))
+
+    def _topics(
+        self, body: bytes, at: int, size: int, usual: re.Pattern[bytes]
+    ) -> tuple[list[Topic], int]:
+        """An array of topics whose partitions have `size` bytes each, and the position after it."""
+        topics: list[Topic] = []
+        topic_count, at = self._fields.read_count(body, at)
+        for _ in range(topic_count):
+            topic, at = self._read_topic(body, at)
+            count, start = self._fields.read_count(body, at)
+            topics.append((topic, body[start : start + count * size]))
+            at = start + count * size + len(self._fields.no_tags)
+            if topic_count > TOPICS_MAX or not usual.fullmatch(body, start, at):
+                raise ValueError("too many topics, or a field that consumers do not send")
+        return topics, at
+
+    def _decode_options(self, limits: bytes, end: bytes) -> Options:
+        if len(end) > _END_BYTES_MAX:
+            raise ValueError("too many forgotten partitions")
+        topics, at = self._topics(end, 0, _INDEX.size, self._indexes)
+        rack_id, at = self._fields.read_text(end, at) if self._has_rack else ("", at)
+        if at > len(end) or end[at:] != self._fields.no_tags:
+            raise ValueError("tagged fields, or another length")
+        forgotten = [(key, index) for key, data in topics for (index,) in _INDEX.iter_unpack(data)]
+        max_wait_ms, min_bytes, max_bytes, isolation_level = _LIMITS.unpack(limits)
+        return Options(max_wait_ms, min_bytes, max_bytes, isolation_level, rack_id, (*forgotten,))
+
+    def encode_partition(
+        self, index: int, offsets: Offsets, records: bytes, committed_only: bool
+    ) -> bytes:
+        start = _OFFSETS.pack(index, *offsets) + self._before_records[committed_only]
+        return b"".join((start, self._fields.count(len(records)), records, self._fields.no_tags))
+
+    def encode(
+        self, session_id: int, topics: Collection[tuple[TopicKey, Sequence[bytes]]]
+    ) -> bytes:
+        """A response with these encoded partitions."""
+        count, no_tags = self._fields.count, self._fields.no_tags
+        parts = [_RESPONSE_START.pack(session_id), count(len(topics))]
+        for topic, partitions in topics:
+            parts += (self._topic(topic), count(len(partitions)), *partitions, no_tags)
+        return b"".join((*parts, no_tags))
 
 
-def _topics(body: bytes, at: int, size: int, version: int) -> tuple[list[Topic], int]:
-    """An array of topics whose partitions have `size` bytes each, and the position after it."""
-    is_flexible = version >= FLEXIBLE
-    read_count = _compact_count if is_flexible else _classic_count
-    topic_count, at = read_count(body, at)
-    if topic_count > TOPICS_MAX:
-        raise ValueError("too many topics")
-    topics: list[Topic] = []
-    topic: TopicKey
-    for _ in range(topic_count):
-        if version >= BY_TOPIC_ID:
-            topic, at = body[at : at + 16], at + 16
-        else:
-            topic, at = _text(body, at, is_flexible)
-        count, at = read_count(body, at)
-        topics.append((topic, body[at : (at := at + count * size)]))
-        if is_flexible and body[at]:
-            raise ValueError("tagged fields")
-        at += is_flexible
-    return topics, at
-
-
-def decode_partition(topic: TopicKey, data: bytes, at: int, version: int) -> FetchedPartition:
-    if version >= FLEXIBLE:
-        index, leader_epoch, offset, last_epoch, bytes_max = _COMPACT.unpack_from(data, at)
-        return FetchedPartition(topic, index, offset, bytes_max, leader_epoch, last_epoch)
-    index, leader_epoch, offset, bytes_max = _CLASSIC.unpack_from(data, at)
-    return FetchedPartition(topic, index, offset, bytes_max, leader_epoch)
-
-
-def encode_partition(
-    index: int, offsets: Offsets, records: bytes, version: int, committed_only: bool
-) -> bytes:
-    """The list of aborted transactions is empty with `committed_only`, and null without."""
-    if version >= FLEXIBLE:
-        start = _COMPACT_DATA(index, *offsets, committed_only)
-        return b"".join((start, _NO_REPLICA, _compact(len(records)), records, b"\0"))
-    start = _CLASSIC_DATA(index, *offsets, committed_only - 1)
-    replica = _NO_REPLICA if version >= 11 else b""
-    return b"".join((start, replica, _COUNT.pack(len(records)), records))
-
-
-def encode(
-    session_id: int, topics: Sequence[tuple[TopicKey, Sequence[bytes]]], version: int
-) -> bytes:
-    """A response with these encoded partitions."""
-    is_flexible = version >= FLEXIBLE
-    count, no_tags = (_compact, b"\0") if is_flexible else (_COUNT.pack, b"")
-    parts = [_RESPONSE_START(session_id), count(len(topics))]
-    for topic, partitions in topics:
-        if isinstance(topic, str):
-            topic = topic.encode()
-            parts.append(_compact(len(topic)) if is_flexible else _LENGTH.pack(len(topic)))
-        parts += (topic, count(len(partitions)), *partitions, no_tags)
-    parts.append(no_tags)
-    return b"".join(parts)
-
-
-def _compact(count: int) -> bytes:
-    if count < 127:
-        return _BYTES[count + 1]
-    write_uvarint(out := bytearray(), count + 1)
-    return bytes(out)
-
-
-def _classic_count(body: bytes, at: int) -> tuple[int, int]:
-    return _COUNT.unpack_from(body, at)[0], at + 4
-
-
-def _compact_count(body: bytes, at: int) -> tuple[int, int]:
-    if 0 < (low := body[at]) < 128:
-        return low - 1, at + 1
-    if not low or not 0 < body[at + 1] < 128:
-        raise ValueError("null, or more than two bytes")
-    return (low & 127 | body[at + 1] << 7) - 1, at + 2
-
-
-def _text(body: bytes, at: int, is_flexible: bool) -> tuple[str, int]:
-    if is_flexible:
-        length, at = _compact_count(body, at)
-    else:
-        length, at = _LENGTH.unpack_from(body, at)[0], at + 2
-    if length > 255:
-        raise ValueError("longer than any name")
-    return body[at : at + length].decode(), at + length
+codec_of: Final = cache(Codec)
+"""For the versions in `VERSIONS`."""

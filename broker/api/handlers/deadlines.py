@@ -1,17 +1,22 @@
 """The time-outs of waiting requests, on one timer.
 
 Nearly every request is served long before its deadline. The timer therefore stays when a request
-leaves, and a lone request neither starts nor cancels one.
+leaves, and a lone request neither starts nor cancels one. Clients use few different time-outs, and
+requests with the same one expire in the order of their arrival. A search for expired requests
+therefore visits no others.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
+from collections import OrderedDict, defaultdict
 from typing import Final, Protocol
 
 INTERVAL_S_MIN: Final = 0.01
 """Between two searches for expired requests. A request expires at most this much late."""
+INTERVAL_S_MAX: Final = 5.0
+"""A search also forgets the time-outs for which no request waits."""
 
 
 class Expiring(Protocol):
@@ -23,46 +28,53 @@ class Expiring(Protocol):
 class Deadlines:
     """Deadlines are in the time of the running loop, which counts whole milliseconds in uvloop."""
 
-    __slots__ = ("_due_s", "_timer", "_waiting")
+    __slots__ = ("_by_timeout", "_due_s", "_timer")
 
     def __init__(self) -> None:
-        self._waiting: dict[float, dict[Expiring, None]] = {}
+        self._by_timeout: defaultdict[int, OrderedDict[Expiring, float]] = defaultdict(OrderedDict)
         self._timer: asyncio.TimerHandle | None = None
         self._due_s = math.inf
 
     def __len__(self) -> int:
-        """The number of different deadlines."""
-        return len(self._waiting)
+        return sum(map(len, self._by_timeout.values()))
 
-    def add(self, request: Expiring, deadline_s: float) -> None:
-        """Expire `request` at `deadline_s`."""
-        waiting = self._waiting.get(deadline_s)
-        if waiting is None:
-            waiting = self._waiting[deadline_s] = {}
-            if deadline_s + INTERVAL_S_MIN < self._due_s:
-                self._start_timer(deadline_s)
-        waiting[request] = None
+    def add(self, request: Expiring, timeout_ms: int) -> None:
+        deadline_s = asyncio.get_running_loop().time() + timeout_ms / 1000
+        self._by_timeout[timeout_ms][request] = deadline_s
+        if deadline_s + INTERVAL_S_MIN < self._due_s:
+            self._start_timer(deadline_s)
 
-    def discard(self, request: Expiring, deadline_s: float) -> None:
-        """Undo `add`, unless the request has expired."""
-        waiting = self._waiting.get(deadline_s)
-        if waiting is not None:
-            waiting.pop(request, None)
-            if not waiting:
-                del self._waiting[deadline_s]
+    def discard(self, request: Expiring, timeout_ms: int) -> None:
+        """Undo `add`, if the request still waits."""
+        if timeout_ms in self._by_timeout:
+            self._by_timeout[timeout_ms].pop(request, None)
+
+    def left_ms(self, request: Expiring, timeout_ms: int) -> int:
+        """The rest of a request's time-out. All of it if the request does not wait here."""
+        if request not in self._by_timeout.get(timeout_ms, ()):
+            return timeout_ms
+        deadline_s = self._by_timeout[timeout_ms][request]
+        return round((deadline_s - asyncio.get_running_loop().time()) * 1000)
 
     def _start_timer(self, due_s: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._due_s = due_s
-        self._timer = asyncio.get_running_loop().call_at(due_s, self._expire)
+        loop = asyncio.get_running_loop()
+        self._due_s = min(due_s, loop.time() + INTERVAL_S_MAX)
+        self._timer = loop.call_at(self._due_s, self._expire)
 
     def _expire(self) -> None:
         now_s = max(self._due_s, asyncio.get_running_loop().time())
-        passed = sorted(deadline_s for deadline_s in self._waiting if deadline_s <= now_s)
-        expired = [request for deadline_s in passed for request in self._waiting.pop(deadline_s)]
+        expired, next_s = [], math.inf
+        for timeout_ms, waiting in [*self._by_timeout.items()]:
+            while waiting and next(iter(waiting.values())) <= now_s:
+                expired.append(waiting.popitem(last=False)[0])
+            if waiting:
+                next_s = min(next_s, next(iter(waiting.values())))
+            else:
+                del self._by_timeout[timeout_ms]
         self._timer, self._due_s = None, math.inf
-        if self._waiting:
-            self._start_timer(max(min(self._waiting), now_s + INTERVAL_S_MIN))
+        if self._by_timeout:
+            self._start_timer(max(next_s, now_s + INTERVAL_S_MIN))
         for request in expired:
             request.expire()

@@ -16,7 +16,7 @@ watermark and the log end has no records yet. OFFSET_OUT_OF_RANGE is returned on
 outside the log.
 
 A fetch reads only the partitions of its session that changed (fetching/fetched_partitions.py). The
-usual one never reaches this handler (network/tail_fetch.py).
+usual one never reaches this handler (network/direct_fetch.py).
 
 A response with fewer than `min_bytes` waits up to `max_wait_ms` (fetching/poll.py). An error ends
 the wait at once. As in Kafka, what counts is the data that the log has, up to the limits of the
@@ -32,25 +32,22 @@ a damaged batch until it is repaired. Old records are checked just before the re
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Hashable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from broker.api.discovery.endpoints import leader_hint, live_endpoint
-from broker.api.fetching.fetched_partitions import FetchedPartition, TopicKey
-from broker.api.fetching.message_sets import BYTES_MAX, VERSION_MAX, MessageSet, message_set
+from broker.api.discovery.endpoints import leader_hint
+from broker.api.fetching.fetched_partitions import FetchedPartition
+from broker.api.fetching.message_sets import VERSION_MAX, MessageSet, message_set
 from broker.api.fetching.poll import Poll
 from broker.api.fetching.read import Read, diverging_epoch
 from broker.api.fetching.sessions import FetchContext
+from broker.api.fetching.wire import TopicKey
+from broker.api.handlers.fetch_reader import READ, Reader
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
-from broker.api.quotas.table import Client, QuotaKind
-from broker.api.security.access import Access, Operation, ResourceType
-from broker.api.security.permissions import Permission
 from broker.common.fair_share import owner_of
 from broker.coordinators.runtime.responses import respond_when_done
-from broker.replication.leader.replica_selector import ReadableReplica, preferred_replica
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.identifiers import Uuid
 from ottla.core.slicing import TooLong, current_work, paced, pause, start
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchRequest
@@ -68,9 +65,8 @@ from storage.segments.checking import PIECE_BYTES, checked, needs_check
 from storage.segments.slices import MemorySlice
 
 if TYPE_CHECKING:
-    from broker.api.fetching.wire import Request
+    from broker.api.fetching.wire import Options
     from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
     from broker.replication.partition import Partition
     from storage.log.log import LogSlice
 
@@ -83,10 +79,7 @@ _CHECK_MS_MAX: Final = 250
 _CHECKED_BYTES_MIN: Final = 8 << 20
 """Once a check has reached both, the old records of further partitions wait for the next fetch."""
 _IN_MEMORY: Final = (MessageSet, MemorySlice)
-_FROM_FOLLOWERS: Final = 11
-"""The first version that supports preferred read replicas (KIP-392)."""
 _NEW_LEADER_CODES = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
-_READ: Final = Access(Operation.READ, ResourceType.TOPIC, by_handler=True)
 
 
 def handle(
@@ -116,7 +109,7 @@ def handle(
 def serve(
     services: BrokerServices,
     context: RequestContext,
-    request: FetchRequest | Request,
+    request: FetchRequest | Options,
     fetched: FetchContext,
     finish: Callable[[FetchResponse], FetchResponse] = lambda response: response,
 ) -> FetchResponse | asyncio.Future[FetchResponse]:
@@ -144,21 +137,6 @@ async def _continue(reading: Coroutine[Any, Any, Any]) -> FetchResponse:
     return await reply if isinstance(reply, asyncio.Future) else reply
 
 
-def reader_of(
-    services: BrokerServices, client: Session, version: int, request: FetchRequest | Request
-) -> Hashable:
-    """All that the result of a read depends on, besides the partition and the rights."""
-    return (
-        client.principal,
-        client.groups,
-        client.host,
-        version,
-        request.isolation_level,
-        request.rack_id,
-        services.replicas,  # the faults of tests replace it
-    )
-
-
 def fail(
     request: FetchRequest, version: int, code: ErrorCode, message: str | None
 ) -> FetchResponse:
@@ -184,14 +162,9 @@ class Fetch:
     """Reads the partitions of one request, and creates its response."""
 
     __slots__ = (
-        "_bytes_max",
-        "_client",
-        "_committed_only",
         "_finish",
+        "_key",
         "_listener_name",
-        "_may_follow",
-        "_may_read",
-        "_rack",
         "_reader",
         "_services",
         "_version",
@@ -204,36 +177,20 @@ class Fetch:
         self,
         services: BrokerServices,
         context: RequestContext,
-        request: FetchRequest | Request,
+        request: FetchRequest | Options,
         fetched: FetchContext,
         finish: Callable[[FetchResponse], FetchResponse],
     ) -> None:
         self._finish = finish
-        self._reader = reader_of(services, context.session, context.api_version, request)
+        self._reader = Reader(services, context, request)
+        self._key = self._reader.key
         self._services = services
         self._version = context.api_version
         self._listener_name = context.session.listener_name
-        self._committed_only = request.isolation_level == 1
-        self._may_follow = self._version >= _FROM_FOLLOWERS
-        chooses_replicas = services.settings.fetching.replica_selector_class is not None
-        self._rack = request.rack_id if self._may_follow and chooses_replicas else ""
-        self._bytes_max = min(request.max_bytes, services.settings.fetching.bytes_max)
-        if self._version <= VERSION_MAX:
-            self._bytes_max = min(self._bytes_max, BYTES_MAX)
-        self._client: Client | None = None  # None if no fetch quotas exist
-        if services.quotas is not None and QuotaKind.FETCH in services.quotas.kinds:
-            self._client = context.quota_client()
-            burst = services.quotas.burst(QuotaKind.FETCH, self._client)
-            if burst is not None:
-                self._bytes_max = min(self._bytes_max, max(int(burst), 1))
-        self._may_read = (
-            None
-            if services.authorizer.allows_all
-            else Permission(services.authorizer, context.session, _READ)
-        )
         self.fetched = fetched
-        self.max_wait_ms = request.max_wait_ms
-        self.min_bytes = min(request.min_bytes, self._bytes_max)
+        now_ms = services.clock.now_ms()
+        self.max_wait_ms = context.session.limit_wait_ms(request.max_wait_ms, now_ms)
+        self.min_bytes = self._reader.min_bytes
 
     def read(self, requested: FetchedPartition, bytes_max: int, at_least_one: bool) -> Read:
         """Read up to `bytes_max` bytes of one partition. Other tasks may run before the read."""
@@ -241,21 +198,14 @@ class Fetch:
 
     def _read(self, requested: FetchedPartition, bytes_max: int, at_least_one: bool) -> Read:
         read = Read(requested)
-        replicas = self._services.replicas
+        may_follow = self._reader.may_follow
         try:
-            if self._may_read is not None:
-                self._check_access(self._may_read, requested.topic)
-            if isinstance(requested.topic, str):
-                partition = replicas.partition(requested.topic, requested.index)
-            else:
-                partition = replicas.partition_by_id(requested.topic, requested.index)
-            if not self._may_follow:
-                partition.check_leader(requested.current_leader_epoch)
-            else:
-                partition.check_leader(requested.current_leader_epoch, may_follow=True)
-                read.preferred_replica = self._preferred_replica(partition, requested.fetch_offset)
+            partition = self._reader.replica_of(requested)
+            partition.check_leader(requested.current_leader_epoch, may_follow=may_follow)
+            offset = requested.fetch_offset
+            read.preferred_replica = self._reader.preferred_replica(partition, offset)
             if read.preferred_replica is None:
-                read.diverging = diverging_epoch(partition, requested, may_follow=self._may_follow)
+                read.diverging = diverging_epoch(partition, requested, may_follow=may_follow)
             read.offsets = (
                 partition.high_watermark,
                 partition.last_stable_offset,
@@ -267,7 +217,7 @@ class Fetch:
             read.records = self._records(partition, requested, bytes_max, at_least_one)
             if self.min_bytes > 1:
                 read.backlog_bytes = self._backlog_bytes(partition, read, bytes_max, at_least_one)
-            if self._committed_only and read.records is not None:
+            if self._reader.committed_only and read.records is not None:
                 read.aborted = [
                     AbortedTransaction(aborted.producer_id, aborted.first_offset)
                     for aborted in partition.aborted_transactions(
@@ -289,22 +239,16 @@ class Fetch:
         if read.records is None and at_least_one:
             return None
         offset = read.requested.fetch_offset
-        end = partition.last_stable_offset if self._committed_only else partition.high_watermark
+        end = (
+            partition.last_stable_offset
+            if self._reader.committed_only
+            else partition.high_watermark
+        )
         if (offset if read.records is None else read.records.end_offset) >= end:
             return None
         if offset < partition.usable_log.active_segment.base_offset:
             return self.min_bytes  # a read ends with its segment
         return max(read.size, min(read.requested.bytes_max, bytes_max))
-
-    def _check_access(self, may_read: Permission, topic: str | Uuid) -> None:
-        """Raise TOPIC_AUTHORIZATION_FAILED before the client learns more about the topic."""
-        if not isinstance(topic, str):
-            known = self._services.metadata.state.topics.get(topic)
-            if known is None:
-                # The replica of a deleted topic may still be open.
-                raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
-            topic = known.name
-        may_read.check(topic)
 
     def _records(
         self, partition: Partition, requested: FetchedPartition, bytes_max: int, at_least_one: bool
@@ -313,9 +257,9 @@ class Fetch:
             return partition.read(
                 offset,
                 min(requested.bytes_max, max(bytes_max, 0)),
-                committed_only=self._committed_only,
+                committed_only=self._reader.committed_only,
                 at_least_one=at_least_one,
-                may_follow=self._may_follow,
+                may_follow=self._reader.may_follow,
             )
 
         found = read(requested.fetch_offset)
@@ -326,35 +270,21 @@ class Fetch:
         except OSError as error:
             partition.fail_reading(found, error)
 
-    def _preferred_replica(self, partition: Partition, fetch_offset: int) -> int | None:
-        """The replica from which the client should fetch instead, or None if there is none."""
-        services = self._services
-        if not self._rack or not partition.is_leader:
-            return None
-        state = services.metadata.state
-        replicas = [
-            ReadableReplica(broker_id, state.brokers[broker_id].rack, start, end)
-            for broker_id, start, end in partition.readable_replicas()
-            if live_endpoint(state, broker_id, self._listener_name) is not None
-        ]
-        return preferred_replica(self._rack, fetch_offset, services.node_id, replicas)
-
     def read_changed(self) -> list[Read]:
         """Read the changed partitions of the session. Omit those that become idle."""
         session, is_full = self.fetched
-        touched = (
-            session.partitions if is_full or session.reader != self._reader else session.changed
-        )
+        self._key = self._reader.current_key()  # rights may have changed during the wait
+        touched = session.partitions if is_full or session.reader != self._key else session.changed
         if len(touched) > _SMALL_SESSION_MAX and current_work() is None:
             raise TooLong
-        changed, reads, done, left = session.to_read(self._reader), [], 0, self._bytes_max
+        changed, reads, done, left = session.to_read(self._key), [], 0, self._reader.bytes_max
         count = 1 if self._version <= VERSION_MAX else _GROUP  # a conversion takes longer
         while group := changed[done : done + count]:
             pause(_GROUP)
             try:
                 found = briefly(partial(self._read_each, group, left))
             except TooLong:
-                found = [self.read(group[0], left, left == self._bytes_max)]
+                found = [self.read(group[0], left, left == self._reader.bytes_max)]
             done += len(found)
             for read in found:
                 if read.records is not None:
@@ -375,15 +305,15 @@ class Fetch:
             read.error is None
             and not read.is_news
             and read.records is None
-            and read.requested.fetch_offset >= read.offsets[self._committed_only] >= 0
+            and read.requested.fetch_offset >= read.offsets[self._reader.committed_only] >= 0
             and (is_full or read.offsets == read.requested.known)
-            and session.reader == self._reader
+            and session.reader == self._key
         )
 
     def _read_each(self, group: list[FetchedPartition], left: int) -> list[Read]:
         reads = []
         for requested in group:
-            reads.append(read := self._read(requested, left, left == self._bytes_max))
+            reads.append(read := self._read(requested, left, left == self._reader.bytes_max))
             if read.records is not None:
                 left = _left_after(read.records, left)
         return reads
@@ -428,7 +358,7 @@ class Fetch:
 
         It consumes `reads`, so that they are freed one by one.
         """
-        throttle_ms = self._throttle_ms(reads)
+        throttle_ms = self._reader.charge(sum(read.size for read in reads))
         if throttle_ms:
             return self._throttled(throttle_ms)
         response = FetchResponse()
@@ -464,15 +394,8 @@ class Fetch:
                     yield one.topic, self._partition_data(read, endpoints)
             elif one.known is not None:
                 data = PartitionData(one.index, 0, *one.known, records=b"")
-                data.aborted_transactions = [] if self._committed_only else None
+                data.aborted_transactions = [] if self._reader.committed_only else None
                 yield one.topic, data
-
-    def _throttle_ms(self, reads: list[Read]) -> int:
-        quotas = self._services.quotas
-        if quotas is None or self._client is None:
-            return 0
-        size = sum(read.size for read in reads)
-        return quotas.maybe_charge(QuotaKind.FETCH, self._client, size)
 
     def _throttled(self, throttle_ms: int) -> FetchResponse:
         """An empty response with the client's pause (KIP-219). It begins no session."""
@@ -488,7 +411,7 @@ class Fetch:
         # Never null: some clients of versions with nullable records still expect bytes.
         records = read.records.data if isinstance(read.records, _IN_MEMORY) else read.records
         data.records = b"" if records is None else records
-        data.aborted_transactions = read.aborted if self._committed_only else None
+        data.aborted_transactions = read.aborted if self._reader.committed_only else None
         partition = read.partition
         if partition is not None and read.error is None:
             if read.records is not None:
@@ -561,7 +484,7 @@ HANDLER = HandlerSpec(
     18,
     handle,
     fail,
-    access=(_READ,),
+    access=(READ,),
     sends_parts=True,
     charged_later=True,
     sliced_if=_has_large_session,

@@ -57,7 +57,8 @@ def handle(
         fetch = share_request(services, context, request)
         group_id = fetch.member.group_id
         fetch.budget = _budget(services, context, request)
-        fetch.min_bytes, fetch.max_wait_ms = request.min_bytes, request.max_wait_ms
+        fetch.min_bytes, now_ms = request.min_bytes, services.clock.now_ms()
+        fetch.max_wait_ms = context.session.limit_wait_ms(request.max_wait_ms, now_ms)
         if forgotten := request.forgotten_topics_data:
             check_partition_count(sum(len(topic.partitions) for topic in forgotten))
             fetch.forgotten = [

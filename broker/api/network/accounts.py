@@ -22,7 +22,7 @@ class NodeAccount:
     size is accepted if no others are in flight.
     """
 
-    __slots__ = ("_owners", "_waiting", "bytes", "bytes_max", "requests", "requests_max", "waits")
+    __slots__ = ("_owners", "bytes", "bytes_max", "requests", "requests_max", "waiting", "waits")
 
     def __init__(self, requests_max: int, bytes_max: int) -> None:
         self.requests_max = requests_max
@@ -31,13 +31,13 @@ class NodeAccount:
         self.bytes = 0
         self.waits = 0
         """How often a connection found no capacity."""
-        self._waiting: deque[Callable[[], None]] = deque()
+        self.waiting: deque[Callable[[], None]] = deque()
         self._owners: WeakValueDictionary[str, OwnerAccount] = WeakValueDictionary()
 
     def resize(self, bytes_max: int) -> None:
         before, self.bytes_max = self.bytes_max, bytes_max
         if bytes_max > before:
-            self._wake()
+            self.wake()
 
     def of(self, owner: str) -> OwnerAccount:
         """The part of one user or address. It exists while somebody refers to it."""
@@ -57,33 +57,17 @@ class NodeAccount:
         self.bytes += count
         return True
 
-    def give_bytes(self, count: int) -> None:
-        self.bytes -= count
-        self._wake()
-
-    def enter(self, request_bytes: int) -> None:
-        """Count a request that starts to wait for its response."""
-        self.requests += 1
-        self.bytes += request_bytes
-
-    def leave(self, request_bytes: int) -> None:
-        """Remove a request that has its response, or whose response nobody needs."""
-        self.requests -= 1
-        self.bytes -= request_bytes
-        if self._waiting:
-            self._wake()
-
     def call_when_capacity(self, callback: Callable[[], None]) -> None:
         """Call `callback` once when there is capacity again, after the callbacks that wait
         already."""
         self.waits += 1
-        self._waiting.append(callback)
+        self.waiting.append(callback)
 
-    def _wake(self) -> None:
+    def wake(self) -> None:
         # Each connection that waits is called once. If it still finds no capacity, it waits again.
-        if self._waiting and self.has_capacity():
-            woken = self._waiting
-            self._waiting = deque()
+        if self.waiting and self.has_capacity():
+            woken = self.waiting
+            self.waiting = deque()
             for callback in woken:
                 callback()
 
@@ -96,7 +80,7 @@ OVERDRAFT_FACTOR: Final = 1.5
 
 
 class OwnerAccount:
-    """The part of a `NodeAccount` that one user or address uses. It has the same methods.
+    """The part of a `NodeAccount` that one user or address uses.
 
     An owner's large frames may take at most twice as many bytes as stay free. A client that
     announces large requests and sends them slowly therefore delays only itself.
@@ -125,21 +109,24 @@ class OwnerAccount:
 
     def give_bytes(self, count: int) -> None:
         self._bytes -= count
-        self._node.give_bytes(count)
-        if self._waiting and self._is_assured(0):
-            self._wake()
+        self._node.bytes -= count
+        if self._node.waiting or self._waiting:
+            self._node.wake()
+            if self._is_assured(0):
+                self._wake()
 
     def enter(self, request_bytes: int) -> None:
+        """Count a request that starts to wait for its response."""
         self._requests += 1
         self._bytes += request_bytes
-        self._node.enter(request_bytes)
+        self._node.requests += 1
+        self._node.bytes += request_bytes
 
     def leave(self, request_bytes: int) -> None:
+        """Remove a request that has its response, or whose response nobody needs."""
         self._requests -= 1
-        self._bytes -= request_bytes
-        self._node.leave(request_bytes)
-        if self._waiting and self._is_assured(0):
-            self._wake()
+        self._node.requests -= 1
+        self.give_bytes(request_bytes)
 
     def call_when_capacity(self, callback: Callable[[], None]) -> None:
         self._waiting.append(callback)

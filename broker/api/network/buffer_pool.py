@@ -14,39 +14,57 @@ SMALL_BUFFER_BYTES: Final = 4 * 1024
 
 
 class BufferPool:
-    """Receive buffers of one size. The buffer that was returned last is used next: it is most
-    likely still in the CPU's cache."""
+    """Receive buffers. Most reads contain only whole requests, and use the `spare` buffer.
 
-    __slots__ = ("_free", "_free_max", "used", "used_max")
+    A reader takes that buffer by setting `spare` to None, and may put it back in the same way.
+    Only if the next read comes before that, the pool needs another buffer.
+    """
+
+    __slots__ = ("_free", "_free_max", "_taken", "_used_max", "spare")
 
     def __init__(self, free_max: int) -> None:
+        self.spare: memoryview | None = None
         self._free: list[memoryview] = []
         self._free_max = free_max
-        self.used = 0
-        self.used_max = UNLIMITED
-        """With so many buffers in use, the next ones have only SMALL_BUFFER_BYTES."""
+        self._taken = 0
+        """The buffers that readers have, and `spare`."""
+        self._used_max = UNLIMITED
 
-    def peek(self) -> memoryview:
-        """The buffer that `take` returns next. A read that finds nothing then keeps none."""
-        free = self._free
-        size = POOLED_BUFFER_BYTES if self.used < self.used_max else SMALL_BUFFER_BYTES
-        if not free or len(free[-1]) != size:
-            free[-1:] = [memoryview(bytearray(size))]
-        return free[-1]
-
-    def take(self) -> memoryview:
-        """A writable view of arbitrary bytes, the caller's until `give`."""
-        if not self._free:
-            self.peek()
-        self.used += 1
-        return self._free.pop()
-
-    def give(self, buffer: memoryview, *, is_borrowed: bool = False) -> None:
-        """Return a buffer of `take`. `is_borrowed`: a slice of it is still in use."""
-        self.used -= 1
-        if len(self._free) < self._free_max and not is_borrowed:
-            self._free.append(buffer)
+    @property
+    def used(self) -> int:
+        return self._taken - (self.spare is not None)
 
     @property
     def free_count(self) -> int:
-        return len(self._free)
+        return len(self._free) + (self.spare is not None)
+
+    def limit(self, used_max: int) -> None:
+        """With so many buffers in use, the next ones have only SMALL_BUFFER_BYTES."""
+        self._used_max = used_max
+        self._put_spare_away()
+
+    def new_spare(self) -> memoryview:
+        if self._taken >= self._used_max:
+            self.spare = memoryview(bytearray(SMALL_BUFFER_BYTES))
+        else:
+            self.spare = self._free.pop() if self._free else _new_buffer()
+        self._taken += 1
+        return self.spare
+
+    def give(self, buffer: memoryview, *, is_borrowed: bool = False) -> None:
+        """Return a buffer. `is_borrowed`: a slice of it is still in use."""
+        self._put_spare_away()
+        self._taken -= 1
+        is_wanted = len(self._free) < self._free_max and len(buffer) == POOLED_BUFFER_BYTES
+        if is_wanted and not is_borrowed:
+            self._free.append(buffer)
+
+    def _put_spare_away(self) -> None:
+        """The next read then chooses the size of its buffer anew."""
+        spare, self.spare = self.spare, None
+        if spare is not None:
+            self.give(spare)
+
+
+def _new_buffer() -> memoryview:
+    return memoryview(bytearray(POOLED_BUFFER_BYTES))

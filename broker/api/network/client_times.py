@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from time import perf_counter_ns
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -16,36 +16,31 @@ NAME_CHARACTERS_MAX: Final = 100
 class ClientTimes:
     """Nanoseconds by principal and client id. A full table forgets its less busy half.
 
-    Work can nest: a Produce may send the response to another client's Fetch. The clock of `begin`
-    leaves out all time that is already counted, so that the inner work counts only once.
+    A request only adds to `Session.used_ns`. That time is collected for a report, and before the
+    session closes or changes its client id.
     """
 
-    __slots__ = ("_total_ns", "_used_ns")
+    __slots__ = ("_used_ns", "open_sessions")
 
     def __init__(self) -> None:
         self._used_ns: dict[tuple[str, str], int] = {}
-        self._total_ns = 0
+        self.open_sessions: Callable[[], Iterable[Session]] = tuple
 
-    def begin(self) -> int:
-        """Pass the result to `end` in the same turn of the loop."""
-        return perf_counter_ns() - self._total_ns
-
-    def end(self, session: Session, begun_ns: int) -> None:
-        used_ns = perf_counter_ns() - self._total_ns - begun_ns
-        self._total_ns += used_ns
-        client = session.principal, (session.client_id or "")[:NAME_CHARACTERS_MAX]
-        try:
-            self._used_ns[client] += used_ns
-        except KeyError:
-            if len(self._used_ns) >= CLIENTS_MAX:
-                self._used_ns = self.busiest(CLIENTS_MAX // 2)
-            self._used_ns[client] = used_ns
+    def collect(self, session: Session) -> None:
+        used_ns, session.used_ns = session.used_ns, 0
+        if used_ns:
+            self.add(session, used_ns / 1e9)
 
     def add(self, session: Session, seconds: float) -> None:
-        """Count work that was timed elsewhere, outside any `begin` and `end`."""
-        self.end(session, self.begin() - round(seconds * 1e9))
+        client = session.principal, (session.client_id or "")[:NAME_CHARACTERS_MAX]
+        if client not in self._used_ns and len(self._used_ns) >= CLIENTS_MAX:
+            self._used_ns = dict(Counter(self._used_ns).most_common(CLIENTS_MAX // 2))
+        self._used_ns[client] = self._used_ns.get(client, 0) + round(seconds * 1e9)
 
     def busiest(self, count: int) -> dict[tuple[str, str], int]:
+        for session in self.open_sessions():
+            if session.used_ns:
+                self.collect(session)
         return dict(Counter(self._used_ns).most_common(count))
 
     def clear(self) -> None:

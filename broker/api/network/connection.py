@@ -30,6 +30,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Executor
 from functools import partial
 from struct import Struct
+from time import perf_counter_ns
 from typing import Any, Final, Protocol, cast
 
 from broker.api.handlers.spec import CloseConnection
@@ -171,6 +172,8 @@ class Connection(asyncio.BufferedProtocol):
         self._account = host.account.of("")  # until the client is known
         self._large_account = self._account
         self._received_bytes = 0  # since the connection last let the others run
+        self._out = bytearray()  # encoded responses, until the end of a round
+        self._has_unsent = False  # whether the writer may hold bytes
         self._is_reading = True
         self._is_serving = False  # a write inside a round may call `_serve` again
         self._is_queued_for_capacity = False
@@ -250,15 +253,18 @@ class Connection(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         self.quiet_since_ms = None
         is_drained = self._frames.received(nbytes)
-        if self._large_bytes and not self._session.uses_tls:
-            nbytes //= PLAIN_READ_BYTES_MAX // TURN_BYTES
         self._serve()
         if is_drained and not self._session.uses_tls:
             self._received_bytes = 0  # after a short read, the loop turns to the others by itself
-            return
+        else:
+            self._count_received(nbytes)
+
+    def _count_received(self, nbytes: int) -> None:
+        """The loop would read a fast peer up to 32 times in a row."""
+        if self._large_bytes and not self._session.uses_tls:
+            nbytes //= PLAIN_READ_BYTES_MAX // TURN_BYTES
         self._received_bytes += nbytes
         if self._received_bytes >= TURN_BYTES:
-            # The loop would read a fast peer up to 32 times in a row.
             self._received_bytes = 0
             if self._is_reading:
                 self._set_reading(False)
@@ -291,6 +297,7 @@ class Connection(asyncio.BufferedProtocol):
         self._discard_frames()
         self._drop_slots()
         self._session.close()
+        client_times.collect(self._session)
         self._mute.cancel()
         if self._authentication_timer is not None:
             self._authentication_timer.cancel()
@@ -408,70 +415,64 @@ class Connection(asyncio.BufferedProtocol):
         """Dispatch complete frames until none is left or a limit is reached."""
         if self._is_ending or self._is_serving:
             return
-        self._is_serving = True
-        begun_ns = client_times.begin()
+        self._is_serving, begun_ns = True, perf_counter_ns()
         try:
             self._serve_round()
-        finally:
-            self._is_serving = False
-            client_times.end(self._session, begun_ns)
+        except Exception as error:
+            self._end_after(error, "serving a request failed")
+        self._is_serving = False
+        self._session.used_ns += perf_counter_ns() - begun_ns
 
     def _serve_round(self) -> None:
-        frames = self._frames
-        out = bytearray()
         ends_ms = None
-        try:
-            while self._has_capacity():
-                frame = frames.next_frame()
-                if frame is None:
-                    self._flush(out)
-                    self._set_reading(self._settle())
-                    return
-                start, end = frame
-                exchange = (
-                    self._dispatch(
-                        self._session,
-                        frames.view,
-                        start,
-                        end,
-                        is_for_wire=True,
-                        is_queued=bool(self._slots),
-                    )
-                    if self._sasl is None
-                    else self._dispatch_guarded(self._sasl, start, end)
-                )
-                if exchange is None:
-                    self._flush(out)
-                    return
-                if exchange.throttle_ms:
-                    self._mute.extend(exchange.throttle_ms)
-                if exchange.is_done and not self._slots:
-                    if exchange.reply is not None:
-                        out = self._append_response(exchange, out)
-                else:
-                    self._wait_for(exchange, end - start)
-                if self._session.busy is not None:
-                    self._session.busy.add_done_callback(partial(self._on_work_done, exchange))
-                    break
-                if self._is_reading and self._sasl is None and frames.release_if_served():
-                    self._flush(out)  # the usual end of a round; the next read checks the limits
-                    return
-                now_ms = self._host.clock.now_ms()
-                ends_ms = ends_ms or now_ms + TURN_MS
-                if now_ms >= ends_ms:
-                    self._loop.call_soon(self._resume)
-                    break
-        except (DecodeError, CloseConnection) as error:
-            self._flush(out)
-            self.end(str(error))
-            return
-        except Exception:
-            logger.exception("%s closed: serving a request failed", self._session)
-            self._flush(out)
-            self.end(None)
-            return
-        self._flush(out)
+        while self._has_capacity():
+            frame = self._frames.next_frame()
+            if frame is None:
+                self._flush()
+                self._set_reading(self._settle())
+                return
+            if not self._serve_frame(*frame):
+                break
+            is_logged_in = self._sasl is None or self._has_logged_in(self._sasl)
+            if is_logged_in and self._is_reading and self._frames.release_if_served():
+                self._flush()  # the usual end of a round; the next read checks the limits
+                return
+            now_ms = self._host.clock.now_ms()
+            ends_ms = ends_ms or now_ms + TURN_MS
+            if now_ms >= ends_ms:
+                self._loop.call_soon(self._resume)
+                break
+        self._flush()
         self._set_reading(False)
+
+    def _serve_frame(self, start: int, end: int) -> bool:
+        """Whether the connection may serve the next frame."""
+        session, view, is_queued = self._session, self._frames.view, bool(self._slots)
+        if session.expires_ms is not None or (self._sasl and not self._has_logged_in(self._sasl)):
+            exchange = self._dispatch_guarded(start, end)
+            if exchange is None:
+                return False
+        else:
+            exchange = self._dispatch(
+                session, view, start, end, is_for_wire=True, is_queued=is_queued
+            )
+        if exchange.throttle_ms:
+            self._mute.extend(exchange.throttle_ms)
+        if exchange.is_done and not self._slots:
+            self._append_response(exchange)
+        else:
+            self._wait_for(exchange, end - start)
+        if session.busy is not None:
+            session.busy.add_done_callback(partial(self._on_work_done, exchange))
+        return session.busy is None
+
+    def _end_after(self, error: Exception, what: str) -> None:
+        """Send the responses to the earlier requests, and close."""
+        is_expected = isinstance(error, DecodeError | CloseConnection)
+        if not is_expected:
+            logger.error("%s closed: %s", self._session, what, exc_info=error)
+        self._flush()
+        self.end(str(error) if is_expected else None)
 
     def _on_work_done(self, exchange: Exchange, _: asyncio.Future[None]) -> None:
         self._session.busy = None
@@ -479,15 +480,19 @@ class Connection(asyncio.BufferedProtocol):
             self._mute.extend(exchange.throttle_ms)
         self._resume()
 
-    def _dispatch_guarded(self, sasl: Authentication, start: int, end: int) -> Exchange | None:
-        """Serve a request on a SASL listener. None if the client may not send it."""
-        view = self._frames.view
-        if sasl.state is not State.AUTHENTICATED or self._session.expires_ms is not None:
-            if sasl.expects_bare_token:
-                token = view[start:end]
-                request = _TOKEN_REQUEST.pack(ApiKey.SASL_AUTHENTICATE, 0, 0, -1, len(token))
-                frame = memoryview(request + token)
-                return self._dispatch(self._session, frame, 0, len(frame))
+    def _dispatch_guarded(self, start: int, end: int) -> Exchange | None:
+        """Serve a client whose login is incomplete, or expires. None if it may not send this."""
+        view, sasl = self._frames.view, self._sasl
+        if sasl is None:
+            self.maybe_expire(self._host.clock.now_ms())
+            if self._is_ending:
+                return None
+        elif sasl.expects_bare_token:
+            token = view[start:end]
+            request = _TOKEN_REQUEST.pack(ApiKey.SASL_AUTHENTICATE, 0, 0, -1, len(token))
+            frame = memoryview(request + token)
+            return self._dispatch(self._session, frame, 0, len(frame))
+        else:
             (key,) = _API_KEY.unpack_from(view, start)
             reason = sasl.refusal(key, self._host.clock.now_ms())
             if reason is not None:
@@ -499,31 +504,41 @@ class Connection(asyncio.BufferedProtocol):
             self._session, view, start, end, is_for_wire=True, is_queued=bool(self._slots)
         )
 
-    def _append_response(self, exchange: Exchange, out: bytearray) -> bytearray:
-        """Encode a response whose turn it is. Return the buffer for the next response."""
-        if exchange.row.spec.charged_later:
+    def _append_response(self, exchange: Exchange) -> None:
+        """Encode a response whose turn it is."""
+        if exchange.reply.__class__ is bytes:
+            self._encode(exchange, self._out)
+        elif exchange.reply is not None:
+            self._append_message(exchange)
+        if len(self._out) >= _FLUSH_BYTES:
+            self._flush()
+
+    def _append_message(self, exchange: Exchange) -> None:
+        if isinstance(exchange.reply, BaseException):
+            exchange.reply = self._host.dispatcher.failure(exchange, exchange.reply)
+        if exchange.route.row.spec.charged_later:
             throttle_ms = getattr(exchange.reply, "throttle_time_ms", 0)
             if throttle_ms:
                 self._mute.extend(throttle_ms)
-        parts = self._encode(exchange, out)
+        begun_ns = perf_counter_ns()
+        parts = self._encode(exchange, self._out)
         if parts is not None:
+            self._out = bytearray()
             if self._writer is not None:
                 self._writer.write_parts(parts)
                 self._note_unsent()
-            return bytearray()
-        if len(out) >= _FLUSH_BYTES:
-            self._flush(out)
-            return bytearray()
-        return out
+        if not self._is_serving:
+            self._session.used_ns += perf_counter_ns() - begun_ns
 
-    def _flush(self, out: bytearray) -> None:
-        if out and (writer := self._writer) is not None:
-            writer.write(out)
-            if not writer.is_empty:
+    def _flush(self) -> None:
+        if self._out and self._writer is not None:
+            out, self._out = self._out, bytearray()
+            if not self._writer.write(out):
                 self._note_unsent()
 
     def _note_unsent(self, *, has_sent: bool = False) -> None:
         if self._writer is not None:
+            self._has_unsent = not self._writer.is_empty
             self._host.unsent.note(self, self._writer.held_bytes, has_sent=has_sent)
 
     def _on_sent(self) -> None:
@@ -533,16 +548,15 @@ class Connection(asyncio.BufferedProtocol):
     def _has_capacity(self) -> bool:
         """Whether one more request may be served. If not, `_resume` is called when it may."""
         writer = self._writer
-        if writer is None or self._is_ending or self._mute.is_on:
+        if writer is None or self._is_ending or self._mute.is_on or self._session.busy is not None:
             return False
-        if self._session.busy is not None:
+        if self._sasl and not (self._has_logged_in(self._sasl) or self._may_continue(self._sasl)):
             return False
-        if self._sasl is not None and not self._may_continue(self._sasl):
+        if self._has_unsent and writer.unsent_bytes > self._limits.unsent_bytes_max:
             return False
-        if not writer.is_empty and writer.unsent_bytes > self._limits.unsent_bytes_max:
-            return False
-        if not self._slots:
-            return True
+        return not self._slots or self._may_add_slot()
+
+    def _may_add_slot(self) -> bool:
         limits = self._limits
         if (
             len(self._slots) >= limits.connection_requests_max
@@ -553,6 +567,9 @@ class Connection(asyncio.BufferedProtocol):
             self._queue_for_capacity(self._account)
             return False
         return True
+
+    def _has_logged_in(self, sasl: Authentication) -> bool:
+        return sasl.state is State.AUTHENTICATED and not self._is_guest
 
     def _may_continue(self, sasl: Authentication) -> bool:
         """Whether the client has authenticated, or may send its next request to do so."""
@@ -644,7 +661,7 @@ class Connection(asyncio.BufferedProtocol):
         if not exchange.is_done and (awaitable := exchange.reply) is not None:
             if not isinstance(awaitable, asyncio.Future):
                 awaitable = self._start(awaitable)
-            elif exchange.row.spec.borrows:
+            elif exchange.route.row.spec.borrows:
                 exchange.request = None  # else a waiting produce would keep a large buffer
             exchange.wait_for(awaitable)
         exchange.on_done = self._on_response
@@ -662,14 +679,12 @@ class Connection(asyncio.BufferedProtocol):
         return task
 
     def _on_response(self, exchange: Exchange) -> None:
-        if exchange is not self._slots[0]:
-            return
-        # This is called from other work. Sending must then neither serve requests that were held
-        # back, nor overtake the responses of a round, nor pause.
-        is_only = len(self._slots) == 1
-        if is_only and self._is_reading and not self._is_serving and current_work() is None:
+        """This is called from other work. Sending must then neither serve requests that were held
+        back, nor overtake the responses of a round, nor pause."""
+        is_alone = len(self._slots) == 1 and self._is_reading and not self._is_serving
+        if is_alone and (exchange.reply.__class__ is bytes or current_work() is None):
             self._flush_slots()
-        elif not self._is_flush_scheduled:
+        elif exchange is self._slots[0] and not self._is_flush_scheduled:
             # Send at the end of this turn of the loop, since one advance of a high watermark
             # completes many requests.
             self._is_flush_scheduled = True
@@ -678,34 +693,19 @@ class Connection(asyncio.BufferedProtocol):
     def _flush_slots(self) -> None:
         """Send the responses whose turn has come."""
         self._is_flush_scheduled = False
-        if self._transport is None:
-            return
-        slots = self._slots
-        out = bytearray()
-        begun_ns = client_times.begin()
+        transport, slots = self._transport, self._slots
         try:
-            while slots and slots[0].is_done and not self._transport.is_closing():
+            while slots and slots[0].is_done and transport and not transport.is_closing():
                 exchange = slots.popleft()
                 self._slot_bytes -= exchange.request_bytes
                 exchange.account.leave(exchange.request_bytes)
-                if isinstance(exchange.reply, BaseException):
-                    exchange.reply = self._host.dispatcher.failure(exchange, exchange.reply)
-                if exchange.reply is not None:
-                    out = self._append_response(exchange, out)
-        except (DecodeError, CloseConnection) as error:
-            self._flush(out)
+                self._append_response(exchange)
+        except Exception as error:
             self._drop_slots()
-            self.end(str(error))
-            return
-        except Exception:
-            logger.exception("%s closed: sending a response failed", self._session)
-            self._flush(out)
-            self._drop_slots()
-            self.end(None)
-            return
-        self._flush(out)
-        client_times.end(self._session, begun_ns)
-        self._resume()
+            self._end_after(error, "sending a response failed")
+        self._flush()
+        if self._is_ending or not self._is_reading:
+            self._resume()
 
     def _drop_slots(self) -> None:
         """Discard the waiting responses: the peer is gone, or an earlier response has failed."""

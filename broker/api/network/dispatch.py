@@ -8,7 +8,8 @@ Request header (KIP-482 for version 2):
 
 Response frame: size int32 · correlation_id int32 · tagged fields (version 1 only) · body.
 
-The header is decoded by hand, since every request has one. Unknown tagged fields are skipped. An
+A connection decodes a header once, and keeps what follows from it as a `Route`. Unknown tagged
+fields are skipped. The usual Produce and Fetch need no messages (direct_produce, direct_fetch). An
 exception that a handler raises becomes an error response or a closed connection, and affects no
 other connection. An unexpected exception leaves one log line.
 
@@ -20,7 +21,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
@@ -40,11 +40,12 @@ from broker.api.handlers.spec import (
     RequestContext,
     Response,
 )
+from broker.api.network import direct_produce
 from broker.api.network.client_times import client_times
-from broker.api.network.exchange import Exchange, Row
+from broker.api.network.direct_fetch import DirectFetch, DirectRequests
+from broker.api.network.direct_produce import DirectProduce
+from broker.api.network.exchange import Exchange, Route, Row
 from broker.api.network.refusals import with_refusals
-from broker.api.network.single_batch import VERSIONS, SingleBatch
-from broker.api.network.tail_fetch import REQUEST_BYTES_MAX, TailFetch, TailFetches
 from broker.api.network.transfer import Part, read_cached
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
@@ -52,7 +53,9 @@ from broker.api.security.authorizer import Authorizer
 from broker.api.security.forwarded import FORWARDED, catch_up_ms
 from broker.api.security.permissions import access_checks, may_do_all, permitted
 from broker.api.security.session import Session
+from broker.common import resolved
 from broker.common.measures import Durations
+from ottla.core import checked
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import Work, check_after_pauses, paced, pause, run_coroutine
@@ -67,10 +70,14 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 _HEADER: Final = Struct(">hhih")
-_RESPONSE_HEAD: Final = Struct(">ii")
+_KIND_AND_CORRELATION_ID: Final = Struct(">ii")
+"""The kind of a request is its API key and its version, as one number."""
 _SIZE: Final = Struct(">i")
 _CLIENT_ID_AT: Final = 10
 _TAGS_MAX: Final = 64
+_ROUTES_MAX: Final = 16
+_ROUTED_HEADER_BYTES_MAX: Final = 512
+"""A session keeps so many routes, and none for a longer header."""
 SMALL_BYTES_MAX: Final = 4096
 """A larger request is served in slices, unless it consists of a few batches of records."""
 ELEMENTS_MAX: Final = 250_000
@@ -104,7 +111,7 @@ class Dispatcher:
         self._rows: dict[int, Row] = {}
         self._intercepted: dict[int, Row] = {}  # the original rows
         self._fetch_row: Row | None = None
-        self._tail_fetches = TailFetches(services, self._finish_fetch)
+        self._direct = DirectRequests(services, self._finish_fetch)
         self.errors = services.errors
         self._authorizer = None if services.authorizer.allows_all else services.authorizer
         self.unexpected_errors = 0
@@ -134,6 +141,7 @@ class Dispatcher:
         }
         for key, row in self._intercepted.items():
             self._rows[key] = replace(row, spec=replace(row.spec, handle=partial(serve, row.spec)))
+        resolved.invalidate()
 
     def requests(self) -> Iterator[tuple[ApiKey, int, int]]:
         """(API, version, number of requests) of each version that was requested."""
@@ -169,87 +177,95 @@ class Dispatcher:
         """
         if end - start < _CLIENT_ID_AT:
             raise DecodeError(f"a request of {end - start} bytes is too short for its header")
-        key, version, correlation_id, length = _HEADER.unpack_from(frame, start)
-        row = self._rows.get(key)
-        if row is None:
-            row = self._first_request(key)
-        spec = row.spec
-        body = start + _CLIENT_ID_AT
-        if length >= 0:
-            body += length
-            if body > end:
-                raise DecodeError("the client id is longer than the request")
-            raw = frame[body - length : body]
-            if raw != session.client_id_bytes or session.client_id is None:
-                _note_client_id(session, bytes(raw))
-        elif length == -1:
-            session.client_id = None
-        else:
-            raise DecodeError(f"the client id has a negative length: {length}")
-        if not spec.min_version <= version <= spec.max_version:
-            return _refuse(session, row, version, correlation_id, frame[body:end])
+        kind, correlation_id = _KIND_AND_CORRELATION_ID.unpack_from(frame, start)
+        route = session.routes.get(kind)
+        if route is None or not route.matches(frame, start, end) or checked.is_on:
+            route = self._resolve(session, kind, frame[start:end])
+        body = frame[start + route.header_bytes : end]
+        if route.direct is not None and is_for_wire:
+            exchange: DirectProduce | DirectFetch = route.direct(route, correlation_id)
+            if self._serve_directly(exchange, body, is_queued):
+                return exchange
+        return self._serve_decoded(Exchange(route, correlation_id), body)
+
+    def _resolve(self, session: Session, kind: int, request: memoryview) -> Route:
+        """Decode a header, and decide how this connection's requests with it are served."""
+        key, version, _, _ = _HEADER.unpack_from(request)
+        row = self._rows.get(key) or self._first_request(key)
+        body = _read_client_id(session, request)
+        if not row.spec.min_version <= version <= row.spec.max_version:
+            return Route(session, row, version, request[:body])
         if row.flexible_request[version]:
-            body = body + 1 if body < end and frame[body] == 0 else _skip_tags(frame, body, end)
-        logs_requests = logger.isEnabledFor(logging.DEBUG)  # the level can change at run time
-        if (
-            spec is produce.HANDLER  # and not a wrapper of it
-            and is_for_wire
-            and version in VERSIONS
-            and not logs_requests
-            and (self._quotas is None or not self._quotas.kinds)
-        ):
-            single = SingleBatch(session, row, version, correlation_id, None, None)
-            row.requests[version] += 1
-            try:
-                if single.serve(self._services, self._authorizer, frame, body, end):
-                    return single
-            except Exception as error:
-                single.request = decode_if_short(row.request_type, frame[:end], body, version)
-                single.complete(self.failure(single, error))
-                return single
-            row.requests[version] -= 1
-        elif (
-            row is self._fetch_row  # and not intercepted
-            and is_for_wire
-            and not is_queued  # its copy of the records would wait, uncounted
-            and version in wire.VERSIONS
-            and end - body <= REQUEST_BYTES_MAX
-            and not logs_requests
-            and (self._audit is None or not self._audit.notes_reads(session))
-        ):
-            tail = TailFetch(session, row, version, correlation_id, None, None)
-            try:
-                if tail.serve(self._tail_fetches, frame[body:end].tobytes()):
-                    row.requests[version] += 1
-                    return tail
-            except Exception as error:
-                tail.complete(self.failure(tail, error))
-                return tail
-        context = RequestContext(spec.api_key, version, correlation_id, session.client_id, session)
-        exchange = Exchange(session, row, version, correlation_id, None, None)
-        if logs_requests:
-            logger.debug(
-                "%s version %d of %s, user %r, %d bytes",
-                spec.api_key.name,
-                version,
-                session,
-                session.principal,
-                end - start,
-                extra=exchange.log_fields(),
-            )
-        if end - start <= SMALL_BYTES_MAX and not spec.sliced:
-            exchange.request, _ = row.request_type.decode_from(frame[:end], body, version)
+            body = _skip_tags(request, body, len(request))
+        route = Route(session, row, version, request[:body])
+        route.is_logged = logger.isEnabledFor(logging.DEBUG)
+        route.direct = None if route.is_logged else self._direct_kind(route)
+        route.has_quota = self._has_quota(route)
+        kept: Route | None = session.routes.get(kind)
+        if kept is not None and kept.matches(request, 0, len(request)):
+            checked.compare(session, kept.decisions(), route.decisions())
+            return kept
+        if len(session.routes) >= _ROUTES_MAX:
+            session.routes.clear()
+        if body <= _ROUTED_HEADER_BYTES_MAX:
+            session.routes[kind] = route
+        return route
+
+    def _direct_kind(self, route: Route) -> type[DirectProduce | DirectFetch] | None:
+        """None if a wrapper of the handler has to see the request, such as the fault of a test."""
+        if route.row.spec is produce.HANDLER and route.version in direct_produce.VERSIONS:
+            return DirectProduce
+        if route.row is self._fetch_row and route.version in wire.VERSIONS:
+            is_audited = self._audit is not None and self._audit.notes_reads(route.session)
+            return None if is_audited else DirectFetch
+        return None
+
+    def _has_quota(self, route: Route) -> bool:
+        if (quotas := self._quotas) is None or not quotas.kinds:
+            return False
+        client, by_size = route.session.quota_client(route.client_id), route.row.spec.quota
+        return quotas.limits(QuotaKind.REQUEST, client) or (
+            by_size is not None and quotas.limits(by_size, client)
+        )
+
+    def _serve_directly(
+        self, exchange: DirectProduce | DirectFetch, body: memoryview, is_queued: bool
+    ) -> bool:
+        """False if the request needs the generated codec and its handler."""
+        route = exchange.route
+        route.row.requests[route.version] += 1
+        try:
+            if not exchange.serve(self._direct, body, is_queued):
+                route.row.requests[route.version] -= 1
+                return False
+        except Exception as error:
+            exchange.cancel()
+            exchange.request = decode_if_short(route.row.request_type, body, 0, route.version)
+            exchange.complete(self.failure(exchange, error))
+        if route.has_quota:
+            self._charge(exchange, len(body), (perf_counter_ns() - exchange.started_ns) / 1e9)
+        return True
+
+    def _serve_decoded(self, exchange: Exchange, body: memoryview) -> Exchange:
+        route, context = exchange.route, exchange.context()
+        row, spec, version = route.row, route.row.spec, route.version
+        if not spec.min_version <= version <= spec.max_version:
+            exchange.complete(_refusal(spec, version, body))
+            return exchange
+        if route.is_logged:
+            _log_request(exchange, len(body))
+        if route.header_bytes + len(body) <= SMALL_BYTES_MAX and not spec.sliced:
+            exchange.request, _ = row.request_type.decode_from(body, 0, version)
         elif spec.borrows:  # usually a few large batches
-            exchange.request = decode_if_short(row.request_type, frame[:end], body, version)
+            exchange.request = decode_if_short(row.request_type, body, 0, version)
         if exchange.request is None or (
             spec.sliced_if is not None and spec.sliced_if(self._services, exchange.request)
         ):
-            _SlicedRequest(self, exchange, context, end - start).start(frame[:end], body)
-        elif self._quotas is not None and self._quotas.kinds:
-            begun_s = time.perf_counter()
+            _SlicedRequest(self, exchange, context, len(body)).start(body)
+        elif route.has_quota:
+            begun_ns = perf_counter_ns()
             exchange.reply = self._handle(exchange, context)
-            used_s = time.perf_counter() - begun_s
-            exchange.throttle_ms = self._charge(context, spec.quota, end - start, used_s)
+            self._charge(exchange, len(body), (perf_counter_ns() - begun_ns) / 1e9)
         else:
             exchange.reply = self._handle(exchange, context)
         exchange.is_done = exchange.has_response
@@ -257,14 +273,18 @@ class Dispatcher:
 
     def _handle(self, exchange: Exchange, context: RequestContext) -> Reply[Response]:
         """Authorize a decoded request, and call its handler."""
-        row, authorizer, request = exchange.row, self._authorizer, exchange.request
-        version = exchange.version
+        row, authorizer, request = exchange.route.row, self._authorizer, exchange.request
+        version = exchange.route.version
         row.requests[version] += 1
         try:
             if authorizer is not None and row.is_forwarded:
                 return self._handle_forwarded(authorizer, exchange, context)
             if authorizer is None or may_do_all(
-                authorizer, exchange.session, row.access_checks[version], request, self._topic_name
+                authorizer,
+                exchange.route.session,
+                row.access_checks[version],
+                request,
+                self._topic_name,
             ):
                 return row.spec.handle(self._services, context, request)
             return self._handle_permitted(authorizer, exchange, context)
@@ -284,12 +304,11 @@ class Dispatcher:
             self._fetch_row = row
         return row
 
-    def _finish_fetch(
-        self, exchange: Exchange, context: RequestContext, response: FetchResponse
-    ) -> Response:
-        """What a response of the handler needs if its request came by the short path."""
+    def _finish_fetch(self, exchange: Exchange, response: FetchResponse) -> Response:
+        """What a response of the handler needs if its request began as a `DirectFetch`."""
+        context = exchange.context()
         if self._audit is not None and self._authorizer is not None:
-            self._audit.note_fetch(self._services, context, exchange.row.spec, response)
+            self._audit.note_fetch(self._services, context, exchange.route.row.spec, response)
         if sum(len(topic.partitions) for topic in response.responses) <= _SMALL_ELEMENTS_MAX:
             return response
         return _SlicedRequest(self, exchange, context, 0)._encode([response])
@@ -298,7 +317,7 @@ class Dispatcher:
         self, authorizer: Authorizer, exchange: Exchange, context: RequestContext
     ) -> Reply[Response]:
         """Authorize by current metadata. A request that is refused whole needs no controller."""
-        access, version = exchange.row.spec.access, exchange.version
+        access, version = exchange.route.row.spec.access, exchange.route.version
         left, _ = permitted(
             authorizer, context.session, access, exchange.request, version, self._topic_name
         )
@@ -316,7 +335,7 @@ class Dispatcher:
         self, authorizer: Authorizer, exchange: Exchange, context: RequestContext
     ) -> Reply[Response]:
         """Pass the permitted part of a request to the handler, and add refusals for the rest."""
-        spec, version = exchange.row.spec, exchange.version
+        spec, version = exchange.route.row.spec, exchange.route.version
         request, refused = permitted(
             authorizer, context.session, spec.access, exchange.request, version, self._topic_name
         )
@@ -348,25 +367,18 @@ class Dispatcher:
         if not self._services.metadata.state.topics.keys().isdisjoint(topic_ids):
             raise CloseConnection("a topic was created while a request for it was served")
 
-    def _charge(
-        self, context: RequestContext, by_size: QuotaKind | None, size: int, used_s: float
-    ) -> int:
-        """Charge a request of `size` bytes. Return how long its client has to pause, in ms.
-
-        `by_size` is the quota against which the bytes count.
-        """
-        quotas = self._quotas
-        if quotas is None or not quotas.kinds:
-            return 0
-        throttle_ms = 0
-        client = context.quota_client()
+    def _charge(self, exchange: Exchange, body_bytes: int, used_s: float) -> None:
+        """Charge a request, and note how long its client has to pause."""
+        route, quotas = exchange.route, self._quotas
+        if quotas is None or not route.has_quota:
+            return
+        client, by_size = route.session.quota_client(route.client_id), route.row.spec.quota
         if by_size is not None and by_size in quotas.kinds:
-            throttle_ms = quotas.charge(by_size, client, size)
+            exchange.throttle_ms = quotas.charge(by_size, client, route.header_bytes + body_bytes)
         if QuotaKind.REQUEST in quotas.kinds:
             # The time that the handler has occupied the event loop, the only one of this process.
-            percent = used_s * 100
-            throttle_ms = max(throttle_ms, quotas.charge(QuotaKind.REQUEST, client, percent))
-        return throttle_ms
+            throttle_ms = quotas.charge(QuotaKind.REQUEST, client, used_s * 100)
+            exchange.throttle_ms = max(exchange.throttle_ms, throttle_ms)
 
     def failure(self, exchange: Exchange, error: BaseException) -> Message:
         """The response to a request whose handler failed as a whole.
@@ -374,7 +386,7 @@ class Dispatcher:
         Raises CloseConnection if the response has no place for such an error. A DecodeError is
         raised again, since the request holds bytes that the handler cannot read.
         """
-        spec = exchange.row.spec
+        spec = exchange.route.row.spec
         if isinstance(error, CloseConnection | DecodeError):
             raise error
         if isinstance(error, ProtocolError):
@@ -385,15 +397,15 @@ class Dispatcher:
             logger.error(
                 "%s version %d of %s failed unexpectedly (%d such errors so far)",
                 spec.api_key.name,
-                exchange.version,
-                exchange.session,
+                exchange.route.version,
+                exchange.route.session,
                 self.unexpected_errors,
                 exc_info=error,
                 extra=exchange.log_fields(),
             )
         self.errors.note(spec.api_key, code)
         exchange.is_counted = True
-        return error_response(spec, exchange.request, exchange.version, code, message)
+        return error_response(spec, exchange.request, exchange.route.version, code, message)
 
     def encode(self, exchange: Exchange, out: bytearray) -> list[Part] | None:
         """Append the frame of the response to `out`. If it holds slices of files, return its parts.
@@ -401,15 +413,18 @@ class Dispatcher:
         `out` is then the first part. Raises CloseConnection if the response cannot be encoded, and
         leaves `out` unchanged.
         """
-        row = exchange.row
-        took_ns = perf_counter_ns() - exchange.started_ns
-        row.durations.buckets[took_ns.bit_length()] += 1
-        row.durations.total_ns += took_ns
-        if (body := exchange.reply).__class__ is bytes:
-            if row.flexible_response[exchange.version]:
-                body = b"\0" + body
-            out += _RESPONSE_HEAD.pack(len(body) + 4, exchange.correlation_id) + body
-            return None
+        took_ns, durations = perf_counter_ns() - exchange.started_ns, exchange.route.row.durations
+        durations.buckets[took_ns.bit_length()] += 1
+        durations.total_ns += took_ns
+        if exchange.reply.__class__ is not bytes:
+            return self._encode_or_fail(exchange, out)
+        head = exchange.route.response_head
+        body = exchange.throttled_body() if exchange.throttle_ms else exchange.reply
+        out += head.pack(head.size - _SIZE.size + len(body), exchange.correlation_id) + body
+        return None
+
+    def _encode_or_fail(self, exchange: Exchange, out: bytearray) -> list[Part] | None:
+        row = exchange.route.row
         before = len(out)
         try:
             parts = self._encode(exchange, out)
@@ -427,19 +442,16 @@ class Dispatcher:
                 raise
             except Exception as second:
                 del out[before:]
-                name = exchange.row.spec.api_key.name
+                name = exchange.route.row.spec.api_key.name
                 raise CloseConnection(f"the response of {name} cannot be encoded") from second
 
     @staticmethod
     def _encode(exchange: Exchange, out: bytearray) -> list[Part] | None:
-        row, version, response = exchange.row, exchange.version, exchange.reply
+        row, version, response = exchange.route.row, exchange.route.version, exchange.reply
         if exchange.throttle_ms and response.__class__ is row.response_type:
             _report_throttle(response, exchange.throttle_ms)
         start = len(out)
-        out += _RESPONSE_HEAD.pack(0, exchange.correlation_id)
-        # Unsupported versions are not in the table. Their response header has version 0.
-        if version < len(row.flexible_response) and row.flexible_response[version]:
-            out.append(0)
+        out += exchange.route.response_head.pack(0, exchange.correlation_id)
         if response.__class__ is EncodedResponse:
             _SIZE.pack_into(out, start, len(out) - start - 4 + response.size)
             if response.rest or response.size > _COPIED_BYTES_MAX:
@@ -474,28 +486,25 @@ class _SlicedRequest:
         text_bytes_max = _LONG_TEXTS.get(context.api_key, TEXT_BYTES_MAX)
         self._codec = Stepwise(pause, ELEMENTS_MAX, text_bytes_max)
 
-    def start(self, frame: memoryview, body: int) -> None:
+    def start(self, body: memoryview) -> None:
         exchange = self._exchange
-        work = Work(partial(self._decode_and_handle, frame, body))
+        work = Work(partial(self._decode_and_handle, body))
         if work.advance():
             exchange.reply = self._respond(self._handled(work, work.result()))
         else:
             busy = asyncio.get_running_loop().create_future()
-            own, exchange.session.busy = exchange.session.busy, busy
+            own, exchange.route.session.busy = exchange.route.session.busy, busy
             exchange.reply = self._continue(work, busy, own)
 
-    def _decode_and_handle(self, frame: memoryview, body: int) -> Reply[Response]:
+    def _decode_and_handle(self, body: memoryview) -> Reply[Response]:
         exchange = self._exchange
-        kind = exchange.row.request_type
-        exchange.request = self._codec.decode(kind, frame, body, exchange.version)
+        kind = exchange.route.row.request_type
+        exchange.request = self._codec.decode(kind, body, 0, exchange.route.version)
         return self._dispatcher._handle(exchange, self._context)
 
     def _handled(self, work: Work[Any], reply: Reply[Response]) -> list[Any]:
         """Charge the request. Return its reply in a list, from which the last user removes it."""
-        quota = self._exchange.row.spec.quota
-        self._exchange.throttle_ms = self._dispatcher._charge(
-            self._context, quota, self._size, work.used_seconds
-        )
+        self._dispatcher._charge(self._exchange, self._size, work.used_seconds)
         return [reply]
 
     async def _continue(
@@ -508,8 +517,8 @@ class _SlicedRequest:
         the session stays busy until the error closes its connection."""
         counted_seconds = work.used_seconds  # the connection has counted the first slice
         held = self._handled(work, await work)
-        client_times.add(self._exchange.session, work.used_seconds - counted_seconds)
-        session = self._exchange.session
+        client_times.add(self._exchange.route.session, work.used_seconds - counted_seconds)
+        session = self._exchange.route.session
         if session.busy is not busy:
             own, session.busy = session.busy, busy
         if own is None:
@@ -521,7 +530,7 @@ class _SlicedRequest:
         return await self._finish(held)
 
     def _respond(self, held: list[Any]) -> Reply[Response]:
-        spec = self._exchange.row.spec
+        spec = self._exchange.route.row.spec
         if self._codec.elements <= _SMALL_ELEMENTS_MAX and not (spec.sliced or spec.sliced_if):
             return cast(Reply[Response], held.pop())  # many bytes of records, for example
         if isinstance(held[0], asyncio.Future):
@@ -579,14 +588,14 @@ class _SlicedRequest:
     def _encoded(self, response: Message) -> EncodedResponse:
         exchange = self._exchange
         _report_throttle(response, exchange.throttle_ms)
-        first, *parts = self._codec.encode(response, exchange.version)
+        first, *parts = self._codec.encode(response, exchange.route.version)
         body = first if isinstance(first, bytearray) else bytearray(cast(bytes, first))
         encoded = EncodedResponse(body)
         encoded.rest, size = _append_parts(body, paced(parts))
         encoded.size += size
         encoded.throttle_time_ms = getattr(response, "throttle_time_ms", 0)
         if (code := getattr(response, "error_code", 0)) and not exchange.is_counted:
-            self._dispatcher.errors.note(exchange.row.spec.api_key, code)
+            self._dispatcher.errors.note(exchange.route.row.spec.api_key, code)
         return encoded
 
 
@@ -670,27 +679,46 @@ def _row(spec: HandlerSpec) -> Row:
     )
 
 
-def _refuse(
-    session: Session, row: Row, version: int, correlation_id: int, body: memoryview
-) -> Exchange:
-    spec = row.spec
+def _refusal(spec: HandlerSpec, version: int, body: memoryview) -> EncodedResponse:
+    """The response to a version that is not supported."""
     if spec.refuse is None:
         raise DecodeError(
             f"{spec.api_key.name} version {version} is not supported "
             f"(supported: {spec.min_version} to {spec.max_version})"
         )
-    response = EncodedResponse(spec.refuse(body, version))
-    exchange = Exchange(session, row, version, correlation_id, None, response)
-    exchange.is_done = True
-    return exchange
+    return EncodedResponse(spec.refuse(body, version))
 
 
-def _note_client_id(session: Session, raw: bytes) -> None:
+def _log_request(exchange: Exchange, body_bytes: int) -> None:
+    route = exchange.route
+    logger.debug(
+        "%s version %d of %s, user %r, %d bytes",
+        route.row.spec.api_key.name,
+        route.version,
+        route.session,
+        route.session.principal,
+        route.header_bytes + body_bytes,
+        extra=exchange.log_fields(),
+    )
+
+
+def _read_client_id(session: Session, request: memoryview) -> int:
+    """Note the client id in the session, and return the position after it."""
+    length: int = _HEADER.unpack_from(request)[-1]
+    if length < -1:
+        raise DecodeError(f"the client id has a negative length: {length}")
+    end = _CLIENT_ID_AT + max(length, 0)
+    if end > len(request):
+        raise DecodeError("the client id is longer than the request")
     try:
-        session.client_id = raw.decode()
+        client_id = None if length == -1 else str(request[_CLIENT_ID_AT:end], "utf-8")
     except UnicodeDecodeError as error:
         raise DecodeError("the client id is not UTF-8") from error
-    session.client_id_bytes = raw
+    if client_id != session.client_id:
+        client_times.collect(session)
+        session.client_id = client_id
+        session.routes.clear()
+    return end
 
 
 def _skip_tags(frame: memoryview, position: int, end: int) -> int:

@@ -1,21 +1,31 @@
-"""A request, from its dispatch until its response is encoded."""
+"""A request from its dispatch until its response is encoded, and what it shares with others."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
+from struct import Struct
 from time import perf_counter_ns
-from typing import Any
+from typing import TYPE_CHECKING, Any, Final
 
-from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec
+from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec, RequestContext
 from broker.api.network.accounts import OwnerAccount
 from broker.api.network.pending import Failed
 from broker.api.security.permissions import AccessCheck
 from broker.api.security.session import Session
+from broker.common import resolved
 from broker.common.direct_future import DirectFuture
 from broker.common.measures import Durations
+from ottla.core.errors import InvariantError
 from ottla.core.logs import request_fields
+
+if TYPE_CHECKING:
+    from broker.api.handlers.fetch_reader import Reader
+
+CLIENT_ID_LENGTH_AT: Final = 8
+_CLASSIC_HEAD: Final = Struct(">ii")
+_FLEXIBLE_HEAD: Final = Struct(">iix")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,59 +50,96 @@ class Row:
     """Whether the controller makes the changes that the request asks for."""
 
 
-class Exchange:
-    """One request, and what its response needs."""
+class Route:
+    """What a connection has resolved for its requests with one API, version and client id.
+
+    Their headers differ only in the correlation id. The session keeps its routes until the client
+    authenticates or changes its client id. `resolved.invalidate` ends the routes of all sessions.
+    """
 
     __slots__ = (
-        "_future",
-        "account",
-        "correlation_id",
-        "is_counted",
-        "is_done",
-        "on_done",
-        "reply",
-        "request",
-        "request_bytes",
+        "_generation",
+        "_header_end",
+        "client_id",
+        "direct",
+        "has_quota",
+        "header_bytes",
+        "is_logged",
+        "reader",
+        "response_head",
         "row",
         "session",
-        "started_ns",
-        "throttle_ms",
         "version",
     )
+
+    def __init__(self, session: Session, row: Row, version: int, header: memoryview) -> None:
+        self.session = session
+        self.row = row
+        self.version = version
+        self.client_id = session.client_id
+        self.header_bytes = len(header)
+        self._header_end = header[CLIENT_ID_LENGTH_AT:].tobytes()
+        self._generation = resolved.generation
+        is_flexible = 0 <= version < len(row.flexible_response) and row.flexible_response[version]
+        self.response_head = _FLEXIBLE_HEAD if is_flexible else _CLASSIC_HEAD
+        """Packs the size and the correlation id. It is classic for an unsupported version."""
+        self.direct: Callable[[Route, int], Any] | None = None
+        """The kind of exchange that serves the usual request without the generated codec."""
+        self.has_quota = False
+        """Whether the size or the time of a request counts against a quota."""
+        self.is_logged = False
+        self.reader: Reader | None = None
+        """Of the latest Fetch."""
+
+    def matches(self, frame: memoryview, start: int, end: int) -> bool:
+        """Whether this route is current, and the request in `frame[start:end]` has its header."""
+        found = frame[start + CLIENT_ID_LENGTH_AT : min(start + self.header_bytes, end)]
+        return found == self._header_end and self._generation == resolved.generation
+
+    def decisions(self) -> tuple[object, ...]:
+        """What the checked mode compares."""
+        return id(self.row), self.direct, self.has_quota, self.is_logged
+
+    def context(self, correlation_id: int) -> RequestContext:
+        key = self.row.spec.api_key
+        return RequestContext(key, self.version, correlation_id, self.client_id, self.session)
+
+
+class Exchange:
+    """One request, and what its response needs. Most requests keep most of these defaults."""
+
+    request: Any = None
+    reply: Any = None
+    """A message, an EncodedResponse or its bytes, None for no response, or an awaitable."""
+    is_done = False
+    """Whether `reply` is final. After a wait it can also be an exception."""
+    on_done: Callable[[Exchange], object] | None = None
+    """May run in the middle of other work, as that of a DirectFuture."""
+    is_counted = False
+    """Whether the metrics have counted its error."""
+    throttle_ms = 0
+    """How long the client has to pause because of its quotas."""
     account: OwnerAccount
     request_bytes: int
     """The connection sets these two if the response has to wait."""
-    _future: asyncio.Future[Any] | None
+    _future: asyncio.Future[Any] | None = None
 
-    def __init__(
-        self,
-        session: Session,
-        row: Row,
-        version: int,
-        correlation_id: int,
-        request: Any,
-        reply: Any,
-    ) -> None:
-        self.session = session
-        self.row = row
-        self.started_ns = perf_counter_ns()
-        self.is_counted = False  # as an error
-        self.version = version
+    def __init__(self, route: Route, correlation_id: int) -> None:
+        self.route = route
         self.correlation_id = correlation_id
-        self.request = request
-        self.reply = reply
-        """A message, an EncodedResponse or its bytes, None for no response, or an awaitable."""
-        self.is_done = False
-        """Whether `reply` is final. After a wait it can also be an exception."""
-        self.on_done: Callable[[Exchange], object] | None = None
-        """May run in the middle of other work, as that of a DirectFuture."""
-        self.throttle_ms = 0
-        """How long the client has to pause because of its quotas."""
+        self.started_ns = perf_counter_ns()
+
+    def context(self) -> RequestContext:
+        return self.route.context(self.correlation_id)
+
+    def throttled_body(self) -> bytes:
+        """`reply` with `throttle_ms` in it. Only for an exchange that encodes its own response."""
+        raise InvariantError("this exchange has no bytes as its reply")
 
     @property
     def has_response(self) -> bool:
         kind = self.reply.__class__
-        return kind is self.row.response_type or kind is EncodedResponse or self.reply is None
+        return kind is self.route.row.response_type or kind is EncodedResponse or self.reply is None
 
     def complete(self, reply: Any) -> None:
         self.reply, self.is_done = reply, True
@@ -129,9 +176,9 @@ class Exchange:
     def log_fields(self) -> dict[str, Any]:
         """The fields of a log line about this request."""
         return request_fields(
-            self.session.connection_id,
+            self.route.session.connection_id,
             self.correlation_id,
-            self.session.client_id,
-            self.row.spec.api_key.name,
-            self.version,
+            self.route.client_id,
+            self.route.row.spec.api_key.name,
+            self.route.version,
         )

@@ -16,7 +16,7 @@ calls `next_frame()` until that returns None, and `settle()` at the end.
 from __future__ import annotations
 
 from struct import Struct
-from typing import Final
+from typing import Final, cast
 
 from broker.api.network.buffer_pool import BufferPool
 from broker.api.network.proxy_protocol import UNEXPECTED_HEADER, is_header
@@ -64,13 +64,13 @@ class FrameBuffer:
     def writable(self) -> memoryview:
         """Free space, from 1 to `read_bytes_max` bytes. Fill it and call `received` at once."""
         if self.view is _NOTHING:
-            return self._pool.peek()
+            return self._pool.spare or self._pool.new_spare()
         return self.view[self._end : self._end + self.read_bytes_max] if self._end else self.view
 
     def received(self, count: int) -> bool:
         """Return whether `writable()` had space for more."""
         if self.view is _NOTHING:
-            self.view = self._pool.take()
+            self.view, self._pool.spare = cast(memoryview, self._pool.spare), None
         self._end += count
         return count < self.read_bytes_max and self._end < len(self.view)
 
@@ -79,29 +79,26 @@ class FrameBuffer:
 
         Raises DecodeError if the length is out of bounds, even before the content has arrived.
         """
-        start = self._start
-        if self._end - start < SIZE_BYTES:
+        start = self._start + SIZE_BYTES
+        if self._end < start:
             return None
-        (size,) = _SIZE.unpack_from(self.view, start)
+        (size,) = _SIZE.unpack_from(self.view, self._start)
         if not self.request_bytes_min <= size <= self.request_bytes_max:
             raise DecodeError(
-                _other_protocol(bytes(self.view[start : start + SIZE_BYTES]))
+                _other_protocol(bytes(self.view[self._start : start]))
                 or f"a frame of {size} bytes; the limits are {self.request_bytes_min} and "
                 f"{self.request_bytes_max} ({self.limit_name})"
             )
-        start += SIZE_BYTES
-        end: int = start + size
-        if end > self._end:
+        if start + size > self._end:
             return None
-        self._start = end
-        return start, end
+        self._start = start + size
+        return start, self._start
 
     def release_if_served(self) -> bool:
-        """Release a pooled buffer if `next_frame` has returned all of it; whether that was so."""
-        if self._start != self._end or self._large or self.view is _NOTHING:
+        """Make the buffer the pool's spare one if all of it is served. False: use `settle`."""
+        if not 0 < self._start == self._end or self._large or self._pool.spare is not None:
             return False
-        self._pool.give(self.view)
-        self.view = _NOTHING
+        self._pool.spare, self.view = self.view, _NOTHING
         self._start = self._end = 0
         return True
 

@@ -206,7 +206,7 @@ class Server:
 
     def fit_to_memory(self) -> None:
         """Follow the node's memory limit, and what is free of it."""
-        self.pool.used_max = budget.count_for(Use.RECEIVE_BUFFERS, POOLED_BUFFER_BYTES)
+        self.pool.limit(budget.count_for(Use.RECEIVE_BUFFERS, POOLED_BUFFER_BYTES))
         self.account.resize(budget.within_free(self.limits.node_bytes_max))
         self.unsent.bytes_max = budget.within_free(budget.bytes_for(Use.RESPONSES))
 

@@ -146,17 +146,13 @@ class ResponseWriter:
     def is_empty(self) -> bool:
         return not self._blocked and not self._queue
 
-    def write(self, data: bytes | bytearray) -> None:
-        """Send `data`, which the writer owns from now on."""
-        if self._closed:
-            return
-        if self._blocked or self._queue:
-            self._queue.append(data)
-            self._queued_bytes += len(data)
-        elif len(data) > self._chunk_bytes:
+    def write(self, data: bytes | bytearray) -> bool:
+        """Send `data`, which the writer owns from now on. Return `is_empty`."""
+        if self._closed or self._blocked or self._queue or len(data) > self._chunk_bytes:
             self.write_parts((data,))
         else:
             self._transport.write(data)
+        return not self._blocked and not self._queue
 
     def write_parts(self, parts: Sequence[Part]) -> None:
         """Send the parts of one response."""

@@ -7,6 +7,7 @@ from typing import Final, TypeAlias
 
 from broker.api.quotas.rate import WINDOW_MS, WINDOWS, TokenBucket, WindowedRate
 from broker.api.quotas.table import Client, Quota, QuotaKind, QuotaTable
+from broker.common import resolved
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -54,6 +55,10 @@ class ClientQuotas:
         self._buckets: OrderedDict[_Key, tuple[float, TokenBucket]] = OrderedDict()
         self._rates: OrderedDict[_Key, WindowedRate] = OrderedDict()  # used longest ago first
         cache.subscribe(self._on_delta)
+
+    def limits(self, kind: QuotaKind, client: Client) -> bool:
+        """Whether the client has a quota of this kind. It holds until `resolved.invalidate`."""
+        return kind in self.kinds and self._table.find(kind, client) is not None
 
     def charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
         """Count `amount` and return how long the client must pause, in ms."""
@@ -144,6 +149,7 @@ class ClientQuotas:
         if delta.quotas or delta.snapshot:
             self._table = QuotaTable(dict(self._cache.state.quotas))
             self.kinds = self._table.kinds
+            resolved.invalidate()
             if not self.kinds:
                 self._rates.clear()
             if QuotaKind.MUTATION not in self.kinds:

@@ -17,8 +17,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from enum import Enum
-from typing import Final
+from enum import StrEnum
+from typing import Final, NamedTuple
 
 from controller.state import QuotaEntity
 from ottla.core.quota_types import CLIENT_ID, USER
@@ -27,7 +27,7 @@ RESOLVED_MAX: Final = 10_000
 """How many look-ups are cached. When the cache is full, it is emptied."""
 
 
-class QuotaKind(Enum):
+class QuotaKind(StrEnum):
     """What a quota limits, by Kafka's names."""
 
     PRODUCE = "producer_byte_rate"
@@ -36,8 +36,7 @@ class QuotaKind(Enum):
     MUTATION = "controller_mutation_rate"
 
 
-@dataclass(frozen=True, slots=True)
-class Client:
+class Client(NamedTuple):
     """The sender of a request: the principal's name and the client id, which may be empty."""
 
     user: str

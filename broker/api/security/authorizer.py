@@ -18,6 +18,7 @@ from weakref import WeakValueDictionary
 
 from broker.api.security.access import Operation, ResourceType
 from broker.api.security.session import Rights, Session
+from broker.common import resolved
 from broker.common.long_lived import LongLived
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.staging import RECORDS_PER_STEP
@@ -131,6 +132,7 @@ class AclAuthorizer:
                     self._rules.remove(change.acl)
                     self._acl_count -= 1
             self._forget()
+            resolved.invalidate()
             self._long_lived.note(self._acl_count)
         if changes:
             self._on_change()

@@ -81,7 +81,6 @@ class Session:
         "busy",
         "by_token",
         "client_id",
-        "client_id_bytes",
         "client_software",
         "connection_id",
         "end",
@@ -94,7 +93,9 @@ class Session:
         "port",
         "principal",
         "rights",
+        "routes",
         "sasl",
+        "used_ns",
         "uses_tls",
         "warn",
     )
@@ -134,7 +135,10 @@ class Session:
         """Name and version from ApiVersions, ``name/version``; empty: the client sent none."""
         self.client_id: str | None = None
         """Of the latest request."""
-        self.client_id_bytes = b""  # of `client_id`: the same on all requests of a client
+        self.routes: dict[int, Any] = {}
+        """What dispatch has resolved for the principal and the client id, by API and version."""
+        self.used_ns = 0
+        """The event loop's time for this client that `ClientTimes` has not collected yet."""
         self.rights: Rights | None = None
         """What the authorizer has decided about the principal. Only the authorizer uses it."""
         self._quota_client: Client | None = None
@@ -161,6 +165,11 @@ class Session:
         self.expires_ms = expires_ms
         self.rights = None
         self._quota_client = None
+        self.routes.clear()
+
+    def limit_wait_ms(self, wait_ms: int, now_ms: int) -> int:
+        """How long a request may wait for records. None arrive after the login has expired."""
+        return wait_ms if self.expires_ms is None else min(wait_ms, self.expires_ms - now_ms)
 
     def cancel_on_close(self, future: asyncio.Future[Any]) -> None:
         """Cancel `future` when the connection closes, or at once if it is closed."""
@@ -171,6 +180,7 @@ class Session:
 
     def close(self) -> None:
         """The connection is closed."""
+        self.routes.clear()  # they refer to this session
         waits, self._waits = self._waits, None
         for future in waits or ():
             future.cancel()

@@ -203,6 +203,7 @@ class BrokerRole:
         self._parts.memory.clients = server
         server.connection_delay_ms = broker.connection_rates.delay_ms
         enforce_cut_offs(server, broker.services.metadata, broker.services.cut_off_effects)
+        client_times.open_sessions = server.sessions
         self._watch_load(group, broker.services)
         self._parts.metrics.add_broker(broker, logs, server, compaction, self._parts.clock)
         self._parts.on_broker(RunningBroker(broker, logs, server, cleaner))

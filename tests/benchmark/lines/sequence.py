@@ -202,9 +202,16 @@ def count_step(cluster: CountedCluster, case: Case) -> Counts:
     with _Clients() as clients:
         clients.connect(cluster.target.config, case)
         clients.run(_WARM_UP_STEPS)
-        steps = cluster.count_each(lambda: clients.run(1), STEPS)
+        for _ in attempts("the end of the nodes' imports in the background", seconds_max=120):
+            steps = cluster.count_each(lambda: clients.run(1), STEPS)
+            if sum(map(_has_imports, steps)) < STEPS // 4:
+                break
     lines = _lower_quartiles([step.lines for step in steps])
     return Counts(0, lines, _lower_quartiles([step.calls for step in steps]))
+
+
+def _has_imports(step: Counts) -> bool:
+    return any("importlib" in file for file, _ in step.lines)
 
 
 def _lower_quartiles(counters: list[Counter]) -> Counter:

@@ -65,7 +65,7 @@ class Broker(FakeBroker):
         self.host, self.acls, self.touched, self.replicas = Host(), MetadataCache(), 0, {}
         self._options, self._opened = {"replicas": (1,), **options}, 0
         self.services.authorizer = AclAuthorizer(
-            self.acls, on_change=self.services.fetch_sessions.read_all_again
+            self.acls, on_change=self.services.fetch_sessions.wake_all
         )
         self.toggle_right("*", "User:*", AclPermission.ALLOW)
         for topic, count in topics.items():

@@ -7,7 +7,6 @@ import pytest
 from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
-from broker.api.network import client_times
 from broker.api.network.client_times import CLIENTS_MAX, ClientTimes
 from broker.common.measures import LoopLag
 from broker.common.memory_use import Cgroup
@@ -30,13 +29,13 @@ def watch_of(times, *readings):
     return LoadWatch(iter(readings).__next__, times)
 
 
-def test_nested_work_counts_only_for_the_inner_client(monkeypatch):
-    monkeypatch.setattr(client_times, "perf_counter_ns", iter([0, 1, 8, 10]).__next__)
-    times = ClientTimes()
-    outer = times.begin()
-    times.end(session("consumer"), times.begin())
-    times.end(session(None), outer)
-    assert times.busiest(9) == {("User:alice", "consumer"): 7, ("User:alice", ""): 3}
+def test_the_time_of_open_and_closed_sessions_counts_once():
+    times, closed, still_open = ClientTimes(), session("consumer"), session(None)
+    closed.used_ns, still_open.used_ns = 7, 3
+    times.open_sessions = lambda: [still_open]
+    times.collect(closed)
+    for _ in range(2):
+        assert times.busiest(9) == {("User:alice", "consumer"): 7, ("User:alice", ""): 3}
 
 
 def test_a_flood_of_long_ids_is_bounded_and_hides_no_busy_client():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from types import SimpleNamespace
 
 from broker.common.internal.stream import StreamClosed
 from broker.control.metadata_cache import MetadataCache
@@ -312,3 +313,9 @@ async def settled(turns: int = 20) -> None:
     """Let everything that is ready on the loop run."""
     for _ in range(turns):
         await asyncio.sleep(0)
+
+
+def read_recent(partition, offset, *, leader_epoch=-1, committed_only=False, may_follow=False):
+    position = SimpleNamespace(fetch_offset=offset, current_leader_epoch=leader_epoch)
+    options = SimpleNamespace(committed_only=committed_only, may_follow=may_follow)
+    return partition.read_recent(position, options, 999)

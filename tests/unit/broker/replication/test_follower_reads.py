@@ -9,7 +9,7 @@ from broker.replication.replica import UNREAD_APPENDS_MAX
 from controller.rules import RULES_FEATURE
 from ottla.record.build import build_batch
 from tests.unit.broker.replication.replicating_brokers import Brokers
-from tests.unit.broker.replication.replication_support import Woken, fill
+from tests.unit.broker.replication.replication_support import Woken, fill, read_recent
 
 
 def with_reader(level: int = 29) -> tuple[Brokers, Woken]:
@@ -47,10 +47,13 @@ def test_a_follower_serves_the_committed_batches_from_memory() -> None:
     fill(brokers.leader, b"a", b"b")
     brokers.talk()
     stored = brokers.leader.read(1, 999, committed_only=False, at_least_one=True).read()
-    assert brokers.of[2].read_recent(1, 999, 0, True, may_follow=True) == ((2, 2, 0), stored)
-    assert brokers.of[2].read_recent(1, 999, 0, True) is None
+    assert read_recent(brokers.of[2], 1, committed_only=True, may_follow=True) == (
+        (2, 2, 0),
+        stored,
+    )
+    assert read_recent(brokers.of[2], 1, committed_only=True) is None
     brokers.of[2].suspend()
-    assert brokers.of[2].read_recent(1, 999, 0, True, may_follow=True) is None
+    assert read_recent(brokers.of[2], 1, committed_only=True, may_follow=True) is None
 
 
 def test_a_follower_keeps_no_aborted_batch_in_memory() -> None:
@@ -61,5 +64,5 @@ def test_a_follower_keeps_no_aborted_batch_in_memory() -> None:
     brokers.leader.append_marker(TransactionMarker(7, 0, 0, is_commit=False))
     brokers.talk()
     assert brokers.of[2].last_stable_offset == 2
-    assert brokers.of[2].read_recent(0, 999, 0, True, may_follow=True) is None
+    assert read_recent(brokers.of[2], 0, committed_only=True, may_follow=True) is None
     assert brokers.of[2].feed.recent.read(0, 1, 999, now_ms=0) is None

@@ -10,7 +10,7 @@ from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.partition_machine import PartitionMachine
 from ottla.core.errors import InvariantError
 from tests.unit.broker.replication.replicating_brokers import Brokers
-from tests.unit.broker.replication.replication_support import Host, fill
+from tests.unit.broker.replication.replication_support import Host, fill, read_recent
 
 
 def test_a_stale_minimum_of_the_isr_is_found(monkeypatch) -> None:
@@ -22,11 +22,11 @@ def test_a_stale_minimum_of_the_isr_is_found(monkeypatch) -> None:
 
 def test_stale_offsets_for_readers_are_found(monkeypatch) -> None:
     partition = Host().partition(replicas=(1,))
-    assert partition.read_recent(0, 999, -1, False) == ((0, 0, 0), b"")
+    assert read_recent(partition, 0) == ((0, 0, 0), b"")
     monkeypatch.setattr(Replica, "wake_fetchers", lambda _: None)
     fill(partition, b"a")
     with pytest.raises(InvariantError, match="stale state"):
-        partition.read_recent(0, 999, -1, False)
+        read_recent(partition, 0)
 
 
 def test_a_subscription_in_a_stale_group_is_found(monkeypatch) -> None:

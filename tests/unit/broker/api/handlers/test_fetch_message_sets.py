@@ -10,7 +10,7 @@ from crc32c import crc32c
 from kafka.record import MemoryRecords
 
 from broker.api.fetching import message_sets
-from broker.api.handlers import fetch
+from broker.api.handlers import fetch, fetch_reader
 from broker.replication.partition import Partition
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode
@@ -115,7 +115,7 @@ def test_markers_are_passed_over_and_never_hold_a_client_back(
     fake_broker: FakeBroker, partition: Partition, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(message_sets, "BYTES_MAX", 1)
-    monkeypatch.setattr(fetch, "BYTES_MAX", 1)
+    monkeypatch.setattr(fetch_reader, "BYTES_MAX", 1)
     write(partition, b"a", producer_id=7, producer_epoch=0, base_sequence=0, transactional=True)
     end_transaction(partition)
     assert fetched(fake_broker, 1, 3, wait=True) == (0, b"")

@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.handlers import produce
-from broker.api.handlers.produce_acks import PendingAcks
+from broker.api.handlers.produce_batches import Produce
 from broker.api.handlers.spec import CloseConnection
 from broker.coordinators.transactions.admission import BatchOrigin
 from ottla.core.errors import ErrorCode, ProtocolError, RecordsRefused
@@ -224,7 +224,7 @@ def test_a_waiting_response_is_complete_and_freed_without_the_garbage_collector(
         assert len(fake_broker.services.deadlines) == 0
 
     def count_pending() -> int:
-        return sum(type(one) is PendingAcks for one in gc.get_objects())
+        return sum(type(one) is Produce for one in gc.get_objects())
 
     gc.disable()
     try:

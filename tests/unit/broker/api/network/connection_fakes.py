@@ -111,6 +111,9 @@ class FakeQuotas:
         self.throttle_ms = throttle_ms
         self.charged: list[Client] = []
 
+    def limits(self, kind: QuotaKind, client: Client) -> bool:
+        return kind in self.kinds
+
     def charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
         assert kind in self.kinds
         assert amount > 0

@@ -352,6 +352,9 @@ class FakeQuotas:
         self.kinds = frozenset(kinds)
         self.charged: list[tuple[QuotaKind, Client, float]] = []
 
+    def limits(self, kind: QuotaKind, client: Client) -> bool:
+        return kind in self.kinds
+
     def charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
         self.charged.append((kind, client, amount))
         return {QuotaKind.PRODUCE: 30, QuotaKind.REQUEST: 40}[kind]

@@ -2,24 +2,30 @@ from broker.api.network.accounts import NodeAccount
 from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES, BufferPool
 
 
+def take(pool: BufferPool) -> memoryview:
+    buffer, pool.spare = pool.spare or pool.new_spare(), None
+    return buffer
+
+
 def test_a_buffer_given_back_is_the_next_one_taken() -> None:
     pool = BufferPool(free_max=2)
-    first = pool.take()
-    assert len(first) == POOLED_BUFFER_BYTES
+    first = take(pool)
+    assert (len(first), pool.used) == (POOLED_BUFFER_BYTES, 1)
     pool.give(first)
-    assert pool.take() is first
+    assert pool.used == 0
+    assert take(pool) is first
 
 
 def test_the_pool_keeps_no_more_than_its_bound() -> None:
     pool = BufferPool(free_max=1)
-    first, second = pool.take(), pool.take()
+    first, second = take(pool), take(pool)
     pool.give(first)
     pool.give(second)
     assert pool.free_count == 1
 
 
 def test_requests_and_bytes_are_bounded_and_given_back() -> None:
-    account = NodeAccount(requests_max=2, bytes_max=100)
+    account = NodeAccount(requests_max=2, bytes_max=100).of("user")
     account.enter(10)
     assert account.has_capacity()
     account.enter(10)
@@ -33,7 +39,7 @@ def test_requests_and_bytes_are_bounded_and_given_back() -> None:
 
 
 def test_bytes_beyond_the_bound_are_granted_to_the_only_one_who_asks() -> None:
-    account = NodeAccount(requests_max=2, bytes_max=100)
+    account = NodeAccount(requests_max=2, bytes_max=100).of("user")
     assert account.maybe_take_bytes(1_000)
     assert not account.maybe_take_bytes(1)
     account.give_bytes(1_000)
@@ -42,7 +48,7 @@ def test_bytes_beyond_the_bound_are_granted_to_the_only_one_who_asks() -> None:
 
 
 def test_a_connection_that_waits_for_capacity_is_called_once_and_in_turn() -> None:
-    account = NodeAccount(requests_max=1, bytes_max=100)
+    account = NodeAccount(requests_max=1, bytes_max=100).of("user")
     account.enter(1)
     called: list[str] = []
     account.call_when_capacity(lambda: called.append("first"))
@@ -56,7 +62,7 @@ def test_a_connection_that_waits_for_capacity_is_called_once_and_in_turn() -> No
 
 
 def test_nobody_is_called_while_there_is_no_capacity() -> None:
-    account = NodeAccount(requests_max=1, bytes_max=100)
+    account = NodeAccount(requests_max=1, bytes_max=100).of("user")
     for _ in range(3):
         account.enter(1)
     called: list[bool] = []

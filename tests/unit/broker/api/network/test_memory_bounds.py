@@ -24,7 +24,7 @@ def test_a_read_that_finds_nothing_keeps_no_buffer():
 
 def test_without_a_pooled_buffer_all_but_small_frames_need_the_account():
     pool = BufferPool(4)
-    pool.used_max = 1
+    pool.limit(1)
     first, second = FrameBuffer(pool, MIB), FrameBuffer(pool, MIB)
     for frames in (first, second):
         frames.writable()[:4] = struct.pack(">i", 10_000)

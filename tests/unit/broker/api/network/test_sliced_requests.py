@@ -164,7 +164,9 @@ async def test_a_lost_connection_cancels_the_future_of_the_handler(
 
 @in_loop
 async def test_a_client_above_its_quota_has_to_pause() -> None:
-    quotas = SimpleNamespace(kinds={QuotaKind.PRODUCE}, charge=lambda *_: 30_000)
+    quotas = SimpleNamespace(
+        kinds={QuotaKind.PRODUCE}, charge=lambda *_: 30_000, limits=lambda *_: True
+    )
     calls = []
     async with connected(lambda request: calls.append(1) or echo(request), quotas) as client:
         client.writer.write(naming(MANY) + naming(1))

@@ -1,4 +1,4 @@
-"""The short path of Produce behaves exactly as the handler, with real partitions."""
+"""The direct codec of Produce gives the same results as the generated one, with real partitions."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 import errno
 import functools
 import random
+import re
 import struct
 from dataclasses import replace
 from types import SimpleNamespace
@@ -15,9 +16,11 @@ import pytest
 from broker.api.handlers import produce
 from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES
 from broker.api.network.connection import Connection
+from broker.api.network.direct_produce import VERSIONS, DirectProduce
 from broker.api.network.dispatch import Dispatcher
-from broker.api.network.single_batch import VERSIONS, SingleBatch
 from broker.api.quotas.table import QuotaKind
+from broker.common import resolved
+from broker.coordinators.transactions.admission import Admissions
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_request import (
@@ -26,6 +29,7 @@ from ottla.protocol.messages.produce_request import (
     TopicProduceData,
 )
 from ottla.protocol.messages.produce_response import ProduceResponse
+from ottla.record.build import build_batch
 from tests.support.broker.fake_broker import FakeBroker
 from tests.support.storage.disk import hold_writes, write
 from tests.support.turns.measuring import frame_of
@@ -33,7 +37,7 @@ from tests.support.waiting import SECONDS_MAX
 from tests.unit.broker.api.network.connection_fakes import FakeQuotas, Fixture
 from tests.unit.broker.replication.replication_support import Host, batch_of, lead
 
-TOPIC_ID = b"t".ljust(16, b".")
+TOPIC_ID, OTHER_ID = b"t".ljust(16, b"."), b"u".ljust(16, b".")
 
 
 def on_a_loop(test):
@@ -49,6 +53,15 @@ def request(version=9, *, acks=-1, value=b"v", timeout_ms=2**31 - 1, index=0) ->
     return frame_of(ApiKey.PRODUCE, version, ProduceRequest(None, acks, timeout_ms, [topic]))
 
 
+def several(version, *values, transactional_id=None, **producer) -> bytes:
+    """Two topics, which the fake broker serves from one log."""
+    batches = [build_batch([(None, value, (), 1_700_000_000_000)], **producer) for value in values]
+    first, *rest = [PartitionProduceData(0, batch) for batch in batches]
+    topics = [TopicProduceData("t", TOPIC_ID, [first]), TopicProduceData("u", OTHER_ID, rest)]
+    request = ProduceRequest(transactional_id, -1, 30_000, topics if rest else topics[:1])
+    return frame_of(ApiKey.PRODUCE, version, request)
+
+
 class Broker(Fixture):
     """One connection to a partition whose disk writes only in `write`."""
 
@@ -58,18 +71,32 @@ class Broker(Fixture):
         fake_broker.add_topic("t")
         self.partition = self.disks.partition(**{"replicas": (1,), **partition})
         self.partition.topic, self.partition.topic_id = "t", TOPIC_ID
-        fake_broker.partitions["t", 0] = fake_broker.partitions[TOPIC_ID, 0] = self.partition
+        fake_broker.add_topic("u")
+        for key in ("t", TOPIC_ID, "u", OTHER_ID):
+            fake_broker.partitions[key, 0] = self.partition
         self.log, self.services = hold_writes(self.partition.usable_log), fake_broker.services
         self.services.authorizer = authorizer or self.services.authorizer
+        self.services.admissions = Admissions(SimpleNamespace(admit=self.admit), verifies=True)
         spec = produce.HANDLER if is_short else replace(produce.HANDLER)
         self.host.dispatcher = Dispatcher([spec], self.services, quotas)
         self.host.start_task = asyncio.ensure_future
         self.connection = Connection(self.host, "CLIENTS", "c-1")
         self.connect()
 
+    def admit(self, transactional_id, producer_id, producer_epoch, partitions, verify_only):
+        code = ErrorCode.NONE if transactional_id == "open" else ErrorCode.PRODUCER_FENCED
+        admitted = asyncio.get_running_loop().create_future()
+        admitted.set_result(dict.fromkeys(partitions, code))
+        return admitted
+
+    def is_direct(self) -> bool:
+        return {type(slot) for slot in self.connection._slots} == {DirectProduce}
+
     async def write(self) -> None:
         while (busy := self.connection.session.busy) is not None:  # for an unknown partition
             await busy
+            await asyncio.sleep(0)
+        for _ in range(4):
             await asyncio.sleep(0)
         write(self.log)
         for _ in range(4):
@@ -125,13 +152,13 @@ async def test_each_version_gets_the_handlers_bytes_after_the_write(version, ack
 
     def look(broker: Broker) -> None:
         assert broker.transport.written == []
-        kinds.append({type(slot) is SingleBatch for slot in broker.connection._slots})
+        kinds.append(broker.is_direct())
 
     sizes = (1, 57, 58, 59, 16_311, 16_312, 16_313, 200_000)  # around the lengths of a varint
     frames = [request(version, acks=acks, value=bytes(size)) for size in sizes]
     configs = {"message.timestamp.type": "LogAppendTime"}
     broker = await compare(*frames, meanwhile=look, configs=configs)
-    assert kinds == [{True}, {False}]
+    assert kinds == [True, False]
     assert (broker.codes(version), broker.waits()) == ([0] * len(sizes), (0, 0, 0))
 
 
@@ -233,10 +260,90 @@ async def test_a_right_that_is_revoked_ends_with_the_next_request(version) -> No
     assert broker.log.log_end_offset == 1
 
 
+async def compare_direct(frame: bytes, **options) -> Broker:
+    kinds = []
+    broker = await compare(frame, meanwhile=lambda one: kinds.append(one.is_direct()), **options)
+    assert (kinds, broker.waits()) == ([True, False], (0, 0, 0))
+    return broker
+
+
+@pytest.mark.parametrize("version", VERSIONS)
 @on_a_loop
-async def test_a_quota_applies() -> None:
-    broker = await compare(request(), quotas=FakeQuotas(QuotaKind.PRODUCE, 70))
-    assert broker.responses()[0].throttle_time_ms == 70
+async def test_a_quota_applies(version) -> None:
+    broker = await compare_direct(request(version), quotas=FakeQuotas(QuotaKind.PRODUCE, 70))
+    assert broker.responses(version)[0].throttle_time_ms == 70
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("middle", [b"b", bytes(300)], ids=["fits", "too-large"])
+@on_a_loop
+async def test_each_batch_of_a_request_gets_its_own_result(version, middle) -> None:
+    frame = several(version, b"a", middle, b"c")
+    broker = await compare_direct(frame, configs={"max.message.bytes": "200"})
+    topics = broker.responses(version)[0].responses
+    offsets = [[one.base_offset for one in topic.partition_responses] for topic in topics]
+    assert offsets == ([[0], [1, 2]] if middle == b"b" else [[0], [-1, 1]])
+
+
+@on_a_loop
+async def test_a_request_continues_at_the_batch_that_has_to_wait() -> None:
+    broker = Broker()
+    writer, append = broker.log.directory.writer, broker.log.append_as_leader
+    writer.catch_up = lambda: asyncio.sleep(0)
+
+    def fall_behind(*arguments, **named):
+        appended, writer.is_behind = append(*arguments, **named), True
+        return appended
+
+    broker.log.append_as_leader = fall_behind
+    broker.feed(several(9, b"first", b"second") + request(value=b"third"))
+    assert (broker.log.log_end_offset, broker.connection.session.busy.done()) == (1, False)
+    async with asyncio.timeout(SECONDS_MAX):
+        while len(broker.responses()) < 2:
+            await broker.write()
+    assert re.findall(rb"first|second|third", broker.stored()) == [b"first", b"second", b"third"]
+
+
+@pytest.mark.parametrize("version", [7, 9, 13])
+@pytest.mark.parametrize(
+    ("transactional_id", "code"), [("open", "NONE"), ("old", "INVALID_PRODUCER_EPOCH")]
+)
+@on_a_loop
+async def test_a_transactional_batch_waits_for_its_coordinator(version, transactional_id, code):
+    producer = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0, "transactional": True}
+    frame = several(version, b"a", transactional_id=transactional_id, **producer)
+    broker = await compare_direct(frame)
+    assert broker.codes(version) == [ErrorCode[code]]
+
+
+@pytest.mark.parametrize("missing", ["TOPIC", "TRANSACTIONAL_ID"])
+@on_a_loop
+async def test_each_topic_and_the_transactional_id_need_their_right(missing) -> None:
+    def allows(_, operation, resource, name) -> bool:
+        return resource.name != missing or name == "t"
+
+    authorizer = SimpleNamespace(allows_all=False, allows=allows)
+    frame = several(13, b"a", b"b", transactional_id="open")
+    broker = await compare(frame, authorizer=authorizer)
+    (refused,) = broker.responses(13)[0].responses[1].partition_responses
+    assert refused.error_code == ErrorCode[f"{missing}_AUTHORIZATION_FAILED"]
+    assert broker.log.log_end_offset == (missing == "TOPIC")
+
+
+@pytest.mark.parametrize("invalidates", [True, False])
+@on_a_loop
+async def test_a_new_quota_reaches_an_open_connection(invalidates) -> None:
+    """Without the invalidation, the checked mode finds the stale route."""
+    quotas = FakeQuotas(QuotaKind.FETCH, 70)
+    broker = Broker(quotas=quotas)
+    broker.feed(request())
+    quotas.kinds = frozenset({QuotaKind.PRODUCE})
+    if invalidates:
+        resolved.invalidate()
+    broker.feed(request())
+    await broker.write()
+    throttles = [one.throttle_time_ms for one in broker.responses()]
+    assert throttles == ([0, 70] if invalidates else [0])
 
 
 @pytest.mark.parametrize("size", [10, POOLED_BUFFER_BYTES - 200, 2 * POOLED_BUFFER_BYTES])

@@ -1,20 +1,27 @@
-"""What fetches touch, and the limits of their short path. tests/property checks their results."""
+"""What fetches touch, and the limits of the direct ones. tests/property checks their results."""
 
 from __future__ import annotations
 
 import random
+from types import SimpleNamespace
 
 import pytest
 
 from broker.api.fetching import wire
 from broker.api.fetching.sessions import EVICTION_MS, FetchSessionCache
-from broker.api.network.tail_fetch import TailFetch
+from broker.api.handlers import fetch
+from broker.api.network.direct_fetch import DirectFetch
+from broker.api.quotas.table import QuotaKind
+from broker.common import resolved
 from broker.replication.feed import RecentBatches, TailBudget, next_offset_of
+from broker.replication.leader.replica_selector import RACK_AWARE
+from broker.replication.partition import Partition
+from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.fetch_request import FetchRequest
 from storage.log.log import Log
 from storage.segments.slices import FRESH_MS
-from tests.support.broker.fetching import Broker, Consumer, id_of, on_still_time, settle
-from tests.unit.broker.replication.replication_support import fill
+from tests.support.broker.fetching import WAIT_MS, Broker, Consumer, id_of, on_still_time, settle
+from tests.unit.broker.replication.replication_support import batch_of, fill
 
 BUSY = ("busy", 0)
 
@@ -38,9 +45,10 @@ async def test_a_fetch_touches_only_the_partition_that_changed(idle, options):
         broker.partitions[id_of("idle"), index] = broker.replicas["idle", 0]
     consumer = Consumer(broker, [BUSY, *(("idle", index) for index in range(idle))], **options)
     if not consumer.has_session:  # its first requests would do this, and take long
-        request = wire.decode(consumer.request().encode(16), 16)
+        codec = wire.codec_of(16)
+        *_, topics = codec.decode(consumer.request().encode(16))
         assert any(
-            broker.services.fetch_sessions.implicit(consumer.session, request, 16, 0)
+            broker.services.fetch_sessions.implicit(consumer.session, codec, False, topics, 0)
             for _ in range(11)
         )
     await consumer.fetch()
@@ -53,7 +61,7 @@ async def test_a_fetch_touches_only_the_partition_that_changed(idle, options):
     assert len(response) == (1 if consumer.has_session else idle + 1)
     consumer.wanted[BUSY].fetch_offset = 1
     await consumer.fetch()
-    assert broker.touched == 2  # for the record, and for the new offset
+    assert broker.touched == (1 if consumer.is_for_wire else 2)  # the handler looks up each time
 
 
 @on_still_time
@@ -99,10 +107,11 @@ async def test_no_partition_starves_while_responses_are_full(has_session):
 
 
 @on_still_time
-async def test_an_abandoned_session_costs_one_wake_up():
+async def test_an_abandoned_session_costs_two_wake_ups():
     broker = Broker({"busy": 1})
     (await caught_up(broker, has_session=True)).disconnect()
-    fill(broker.replicas[BUSY], b"new")
+    for _ in range(2):
+        fill(broker.replicas[BUSY], b"new")
     assert not broker.replicas[BUSY]._fetch_waiters
 
 
@@ -154,50 +163,147 @@ async def test_the_handler_serves_what_an_implicit_session_cannot(reason):
     else:
         broker.services.fetch_sessions = FetchSessionCache(random.Random(1), partitions_max=2)
     consumer.send(request)
-    assert not isinstance(consumer.exchange, TailFetch)
+    assert not isinstance(consumer.exchange, DirectFetch)
     assert consumer.receive()["t", 1].records
 
 
+@pytest.fixture
+def from_memory(monkeypatch):
+    """Call the result to forbid the handler."""
+    return lambda: monkeypatch.delattr(fetch, "serve")
+
+
+@pytest.mark.parametrize("has_session", [True, False])
+@on_still_time
+async def test_a_fetch_waits_for_its_minimum_and_reads_each_batch_twice(
+    has_session, from_memory, monkeypatch
+):
+    broker, reads, read = Broker({"t": 20}), [], RecentBatches.read
+    consumer = await caught_up(broker, has_session=has_session, min_bytes=20 * len(batch_of(b"a")))
+    from_memory()
+    monkeypatch.setattr(RecentBatches, "read", lambda *a: reads.append(1) or read(*a))
+    consumer.send()
+    for replica in broker.replicas.values():
+        assert consumer.receive() is None
+        fill(replica, b"a")
+        await settle()
+    assert [bool(data.records) for data in consumer.receive().values()] == [True] * 20
+    assert len(reads) == 40
+
+
+@on_still_time
+async def test_a_fetch_below_its_minimum_returns_its_records_after_the_whole_wait(from_memory):
+    """Redpanda 1115: the wait ended early."""
+    broker = Broker({"busy": 1})
+    consumer = await caught_up(broker, has_session=True, min_bytes=10_000)
+    from_memory()
+    consumer.send()
+    fill(broker.replicas[BUSY], b"new")
+    await broker.pass_time(WAIT_MS - 20)
+    assert consumer.receive() is None
+    await broker.pass_time(40)
+    assert b"new" in bytes(consumer.receive()[BUSY].records)
+
+
+@pytest.mark.parametrize(("rack", "preferred"), [("rack1", -1), ("rack2", 2)])
+@on_still_time
+async def test_a_consumer_is_sent_to_the_replica_in_its_rack(rack, preferred, monkeypatch):
+    broker = Broker({"busy": 1})
+    broker.services.settings.fetching.replica_selector_class = RACK_AWARE
+    consumer = await caught_up(broker, has_session=True, rack_id=rack)
+    for broker_id in (1, 2):
+        broker.services.metadata.state.add_broker(broker_id)
+    monkeypatch.setattr(Partition, "readable_replicas", lambda _: [(1, 0, 9), (2, 0, 9)])
+    fill(broker.replicas[BUSY], b"new")
+    data = (await consumer.fetch())[BUSY]
+    assert (data.preferred_read_replica, bool(data.records)) == (preferred, preferred == -1)
+
+
+@pytest.mark.parametrize("has_session", [True, False])
+@on_still_time
+async def test_a_throttled_response_hides_no_record(has_session, from_memory):
+    broker, pauses = Broker({"busy": 1}), [0, 70, 0]
+    broker.services.quotas = SimpleNamespace(
+        kinds={QuotaKind.FETCH}, burst=lambda *_: 10_000, maybe_charge=lambda *_: pauses.pop(0)
+    )
+    consumer = await caught_up(broker, has_session=has_session)
+    from_memory()
+    fill(broker.replicas[BUSY], b"new")
+    consumer.send()
+    assert consumer.exchange.reply.throttle_time_ms == 70
+    assert consumer.receive() == {}
+    assert b"new" in bytes((await consumer.fetch())[BUSY].records)
+
+
+@pytest.mark.parametrize("is_for_wire", [True, False])
+@on_still_time
+async def test_a_waiting_fetch_ends_when_its_login_expires(is_for_wire):
+    """confluent-kafka-python 797: records arrived after the credential had expired."""
+    broker = Broker({"busy": 1})
+    consumer = await caught_up(broker, has_session=True, is_for_wire=is_for_wire)
+    consumer.fields["max_wait_ms"] = 60_000
+    consumer.session.expires_ms = broker.clock.now_ms() + 100
+    consumer.send()
+    await broker.pass_time(120)
+    assert consumer.receive() == {}
+
+
+@pytest.mark.parametrize("has_session", [True, False])
+@on_still_time
+async def test_a_revoked_right_reaches_a_waiting_fetch(has_session):
+    """YDB 50523: a cached decision outlived the right."""
+    broker = Broker({"busy": 1})
+    consumer = await caught_up(broker, has_session=has_session)
+    fill(broker.replicas[BUSY], b"permitted")
+    assert (await consumer.fetch())[BUSY].records
+    consumer.wanted[BUSY].fetch_offset = 1
+    consumer.send()
+    broker.toggle_right("busy", "User:ANONYMOUS")
+    fill(broker.replicas[BUSY], b"secret")
+    await settle()
+    for data in (consumer.receive()[BUSY], (await consumer.fetch())[BUSY]):
+        assert (data.error_code, data.records) == (ErrorCode.TOPIC_AUTHORIZATION_FAILED, b"")
+
+
+@on_still_time
+async def test_the_checked_mode_finds_a_right_that_stays_resolved(monkeypatch):
+    broker = Broker({"busy": 1})
+    consumer = await caught_up(broker, has_session=False)
+    fill(broker.replicas[BUSY], b"permitted")
+    await consumer.fetch()
+    monkeypatch.setattr(resolved, "invalidate", lambda: None)
+    broker.toggle_right("busy", "User:ANONYMOUS")
+    consumer.send()
+    assert broker.dispatcher.unexpected_errors == 1
+
+
 @pytest.mark.parametrize("version", wire.VERSIONS)
-def test_the_short_decoder_accepts_only_what_the_codec_reads_alike(version):
+def test_the_direct_decoder_accepts_only_what_the_codec_reads_alike(version):
     keys = [("a", 0), ("a", 1), ("b", 0)]
     body, chance = (
         Consumer(None, keys, has_session=False).request().encode(version),
         random.Random(version),
     )
-    assert not any(wire.decode(body[:end], version) for end in range(len(body)))
-    accepted, size = 0, wire.partition_size(version)
+    codec, accepted = wire.codec_of(version), 0
+    assert not any(codec.decode(body[:end]) for end in range(len(body)))
     for at in [*range(len(body))] * 3:
         changed = body[:at] + bytes([chance.choice([0, 1, 2, 128, 255])]) + body[at + 1 :]
-        if (short := wire.decode(changed, version)) is None:
+        if (direct := codec.decode(changed)) is None:
             continue
         accepted += 1
+        options, session_id, session_epoch, topics = direct
         full = FetchRequest.decode(changed, version)
-        assert all(
-            getattr(full, name) == getattr(short, name)
-            for name in {*short._fields} - {"topics", "forgotten"}
-        )
-        decoded = [
-            wire.decode_partition(topic, data, start, version)
-            for topic, data in short.topics
-            for start in range(0, len(data), size)
-        ]
-        assert [
-            (
-                *one.key,
-                one.fetch_offset,
-                one.bytes_max,
-                one.current_leader_epoch,
-                one.last_fetched_epoch,
-            )
-            for one in decoded
-        ] == [
+        assert (session_id, session_epoch) == (full.session_id, full.session_epoch)
+        for name in {*options._fields} - {"forgotten"}:
+            assert getattr(full, name) == getattr(options, name)
+        decoded = [(key, *one, -1) for key, data in topics for one in codec.positions(data)]
+        assert decoded == [
             (
                 topic.topic_id if version >= 13 else topic.topic,
                 one.partition,
+                one.current_leader_epoch,
                 one.fetch_offset,
                 one.partition_max_bytes,
-                one.current_leader_epoch,
                 one.last_fetched_epoch,
             )
             for topic in full.topics

@@ -1,0 +1,124 @@
+"""Who fetches, and within which limits: what all reads of a consumer have in common."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from typing import TYPE_CHECKING, Final
+
+from broker.api.discovery.endpoints import live_endpoint
+from broker.api.fetching.message_sets import BYTES_MAX, VERSION_MAX
+from broker.api.fetching.wire import FROM_FOLLOWERS
+from broker.api.quotas.table import Client, QuotaKind
+from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.permissions import Permission
+from broker.common import resolved
+from broker.replication.leader.replica_selector import ReadableReplica, preferred_replica
+from ottla.core.errors import ErrorCode, ProtocolError
+
+if TYPE_CHECKING:
+    from broker.api.fetching.fetched_partitions import FetchedPartition
+    from broker.api.fetching.wire import Options
+    from broker.api.handlers.services import BrokerServices
+    from broker.api.handlers.spec import RequestContext
+    from broker.api.security.session import Session
+    from broker.replication.partition import Partition
+    from ottla.protocol.messages.fetch_request import FetchRequest
+
+READ: Final = Access(Operation.READ, ResourceType.TOPIC, by_handler=True)
+
+
+class Reader:
+    """Resolved from the options of a request, the broker's settings and the client's quota.
+
+    A connection keeps its reader while the options and `resolved.generation` stay the same.
+    """
+
+    def __init__(
+        self, services: BrokerServices, context: RequestContext, options: FetchRequest | Options
+    ) -> None:
+        self.services = services
+        self.options = options
+        self._session = context.session
+        self._version = context.api_version
+        self.generation = resolved.generation
+        self.key = self.current_key()
+        self.committed_only = options.isolation_level == 1
+        self.may_follow = context.api_version >= FROM_FOLLOWERS
+        settings = services.settings.fetching
+        chooses_replicas = self.may_follow and settings.replica_selector_class is not None
+        self.rack = options.rack_id if chooses_replicas else ""
+        self.bytes_max = min(options.max_bytes, settings.bytes_max)
+        if context.api_version <= VERSION_MAX:
+            self.bytes_max = min(self.bytes_max, BYTES_MAX)
+        self.quota_client: Client | None = None
+        """None if the client has no quota for fetches."""
+        if services.quotas is not None and QuotaKind.FETCH in services.quotas.kinds:
+            burst = services.quotas.burst(QuotaKind.FETCH, context.quota_client())
+            if burst is not None:
+                self.quota_client = context.quota_client()
+                self.bytes_max = min(self.bytes_max, max(int(burst), 1))
+        self.min_bytes = min(options.min_bytes, self.bytes_max)
+        self._may_read = (
+            None
+            if services.authorizer.allows_all
+            else Permission(services.authorizer, context.session, READ)
+        )
+
+    def current_key(self) -> Hashable:
+        return key_of(self.services, self._session, self._version, self.options)
+
+    def limits(self) -> tuple[object, ...]:
+        """What the checked mode compares."""
+        return self.key, self.rack, self.bytes_max, self.quota_client
+
+    def may_read(self, topic: str) -> bool:
+        return self.services.authorizer.allows(self._session, READ.operation, READ.resource, topic)
+
+    def replica_of(self, requested: FetchedPartition) -> Partition:
+        """Raises TOPIC_AUTHORIZATION_FAILED before the client learns more about the topic."""
+        topic, replicas = requested.topic, self.services.replicas
+        if isinstance(topic, str):
+            if self._may_read is not None:
+                self._may_read.check(topic)
+            return replicas.partition(topic, requested.index)
+        if self._may_read is not None:
+            known = self.services.metadata.state.topics.get(topic)
+            if known is None:  # the replica of a deleted topic may still be open
+                raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
+            self._may_read.check(known.name)
+        return replicas.partition_by_id(topic, requested.index)
+
+    def preferred_replica(self, partition: Partition, fetch_offset: int) -> int | None:
+        """The replica from which the client should fetch instead, or None if there is none."""
+        if not self.rack or not partition.is_leader:
+            return None
+        state, node_id = self.services.metadata.state, self.services.node_id
+        replicas = [
+            ReadableReplica(broker_id, state.brokers[broker_id].rack, start, end)
+            for broker_id, start, end in partition.readable_replicas()
+            if live_endpoint(state, broker_id, self._session.listener_name) is not None
+        ]
+        return preferred_replica(self.rack, fetch_offset, node_id, replicas)
+
+    def charge(self, size: int) -> int:
+        """Count the bytes of a response and return 0, or return the client's pause in ms."""
+        quotas = self.services.quotas
+        if quotas is None or self.quota_client is None:
+            return 0
+        return quotas.maybe_charge(QuotaKind.FETCH, self.quota_client, size)
+
+
+def key_of(
+    services: BrokerServices, client: Session, version: int, options: FetchRequest | Options
+) -> Hashable:
+    """All that the result of a read depends on, besides the partition."""
+    return (
+        resolved.generation,  # for the rights
+        client.principal,
+        client.groups,
+        client.host,
+        version,
+        options.isolation_level,
+        options.rack_id,
+        services.replicas,  # the faults of tests replace it
+    )

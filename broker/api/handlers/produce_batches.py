@@ -1,0 +1,427 @@
+"""The batches of a Produce request, from their appends until its response.
+
+Every request takes this way, whichever codec has decoded it. Its batches are appended in order, and
+at once if possible. A batch may have to wait before its append:
+
+- for its partition, if that is new (new_partitions.py),
+- for a disk that is far behind, once in a request, or
+- until its records are read, in slices and threads (storage/log/message_rules.py,
+  broker/schemas/validation.py).
+
+The request then continues with that batch inside a `Work`, and its connection serves nothing else
+meanwhile. The checks of leadership, sequence and transaction are one step with the append.
+
+Transactional batches may be appended later. The first batch of a transaction in a partition waits
+for the coordinator, and later batches of the same producer wait behind it (`admission`).
+
+The response waits until every batch is written (acks=1) or below the high watermark (acks=-1), but
+at most `timeout_ms`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Container, Coroutine, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from broker.api.discovery.endpoints import leader_hint
+from broker.api.handlers.new_partitions import NewPartitions, may_be_new
+from broker.api.handlers.spec import CloseConnection, Reply
+from broker.api.security.access import Access, Operation, ResourceType
+from broker.api.security.permissions import Permission
+from broker.api.security.session import Session, client_text
+from broker.common.direct_future import DirectFuture
+from broker.coordinators.transactions.admission import BatchOrigin
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
+from ottla.core.slicing import AT_ONCE, FREE_STEPS, SLICED, Pace, TooLong, detach, start, wait
+from ottla.protocol.api import ApiKey
+from ottla.protocol.message import Buffer
+from ottla.protocol.messages.produce_response import (
+    BatchIndexAndErrorMessage,
+    LeaderIdAndEpoch,
+    NodeEndpoint,
+    PartitionProduceResponse,
+    ProduceResponse,
+    TopicProduceResponse,
+)
+from ottla.record.batch import ATTRIBUTES_POSITION, HEADER_SIZE, TRANSACTIONAL_BIT, read_header
+from storage.log.message_rules import Prepared, needs_preparing, prepare
+
+if TYPE_CHECKING:
+    from broker.api.handlers.services import BrokerServices
+    from broker.replication.interfaces import Appended
+    from broker.replication.partition import Partition
+    from storage.log.log import Log
+
+WRITE_TOPIC: Final = Access(Operation.WRITE, ResourceType.TOPIC)
+BATCHES_AT_ONCE_MAX: Final = FREE_STEPS
+_ATTRIBUTES_LOW_AT: Final = ATTRIBUTES_POSITION + 1
+_TIMED_OUT: Final = "the in-sync replicas did not confirm the batch in time"
+
+
+class Batch:
+    """One batch of a request, and its outcome. It is the `Waiter` of its partition."""
+
+    appended: Appended
+    error: PartitionProduceResponse | None = None
+    _number: int | None = None
+    """The id of its wait in the partition."""
+    request: Produce | None = None
+    """Set from the append until the outcome is known."""
+
+    def __init__(self, topic: str | bytes, index: int, records: Buffer | None) -> None:
+        """`topic` is a name or an id. `records` is borrowed until the append."""
+        self.topic = topic
+        self.index = index
+        self.records = records
+
+    def wait(self, partition: Partition, appended: Appended, acks: int) -> None:
+        self.appended, self._partition = appended, partition
+        self._number = partition.notify(self, acks, appended.last_offset + 1, appended.leader_epoch)
+
+    def wait_after_admission(self, partition: Partition, append: asyncio.Future[Appended]) -> None:
+        is_cancelled = append.cancelled()
+        error = ProtocolError(ErrorCode.REQUEST_TIMED_OUT) if is_cancelled else append.exception()
+        if self.request is None:
+            return
+        if error is None:
+            self.wait(partition, append.result(), self.request.acks)
+        elif isinstance(error, ProtocolError):
+            self.fail(error)
+        else:
+            self.fail(ProtocolError(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)))
+
+    def finish(self, result: None) -> None:
+        request, self.request = self.request, None
+        if request is not None:
+            request.count_down()
+
+    def fail(self, error: ProtocolError) -> None:
+        cast(Produce, self.request).note_error(self, error)
+        self.finish(None)
+
+    def leave_partition(self) -> None:
+        """A partition that cannot commit would otherwise collect waiters."""
+        if self.request is not None and self._number is not None:
+            self._partition.forget(self._number)
+
+
+class Produce:
+    """One request whose rights are checked. With `acks=0` it has no response."""
+
+    has_errors = False
+    unknown_ids: Container[bytes] = ()
+    """The topics that were unknown when the rights were checked."""
+    _next = 0
+    """The first batch that is neither appended nor refused."""
+    _open = 1
+    """The batches that wait, and one more until `when_done` is called."""
+    _may_wait_for_disk = True
+    _new_partitions: NewPartitions | None = None
+
+    def __init__(
+        self,
+        services: BrokerServices,
+        session: Session,
+        version: int,
+        transactional_id: str | None,
+        acks: int,
+        timeout_ms: int,
+        batches: Sequence[Batch],
+    ) -> None:
+        self._services, self._session, self._version = services, session, version
+        self._transactional_id, self.acks, self._timeout_ms = transactional_id, acks, timeout_ms
+        self.batches = batches
+
+    # ---- appends
+
+    def append_at_once(self) -> bool:
+        """False if `continue_in_slices` has to do the rest. Raises CloseConnection for acks=0."""
+        if len(self.batches) > BATCHES_AT_ONCE_MAX:
+            return False
+        try:
+            self._append_all(None)
+        except TooLong:
+            return False
+        return True
+
+    def continue_in_slices(self) -> Reply[ProduceResponse | None]:
+        def append_and_reply() -> Reply[ProduceResponse | None]:
+            self._append_all(SLICED)
+            return self.reply(SLICED)
+
+        reply = start(append_and_reply)
+        if not isinstance(reply, Coroutine):
+            return reply
+        self._session.busy = asyncio.get_running_loop().create_future()
+        return _continue(reply, self._session.busy)
+
+    def _append_all(self, pace: Pace | None) -> None:
+        """Without `pace`, raise TooLong at a batch that has to wait. That batch is unchanged."""
+        for batch in self.batches[self._next :]:
+            if pace is not None:
+                pace.step(1)
+            try:
+                self._append(batch, pace)
+            except ProtocolError as error:
+                self._refuse(batch, error)
+            batch.records = None
+            self._next += 1
+        if not self.acks and self.has_errors:  # the client learns of errors in no other way
+            raise CloseConnection(_first_error(self.batches))
+
+    def _append(self, batch: Batch, pace: Pace | None) -> None:
+        try:
+            partition = self._partition(batch)
+        except ProtocolError:
+            if not may_be_new(self._services, batch.topic, batch.index):
+                raise
+            partition = self._wait_for_partition(batch, pace)
+        records = batch.records
+        if not isinstance(records, memoryview) or not records:
+            raise ProtocolError(ErrorCode.INVALID_RECORD, "the request contains no record batch")
+        if (log := partition.log) is not None and log.directory.writer.is_behind:
+            self._wait_for_disk(log, pace)
+        prepared = self._admit(partition, batch.topic, records, pace)
+        if len(records) > HEADER_SIZE and records[_ATTRIBUTES_LOW_AT] & TRANSACTIONAL_BIT:
+            appended = self._append_to_transaction(partition, records, prepared)
+        else:
+            appended = partition.append(records, acks=self.acks, prepared=prepared)
+        if len(self.batches) == 1 and pace is None and log is not None:
+            log.directory.writer.write_if_alone()
+        if self.acks:
+            batch.request = self
+            self._open += 1
+            if isinstance(appended, asyncio.Future):
+                appended.add_done_callback(partial(batch.wait_after_admission, partition))
+            else:
+                batch.wait(partition, appended, self.acks)
+
+    def _partition(self, batch: Batch) -> Partition:
+        if isinstance(batch.topic, str):
+            return self._services.replicas.partition(batch.topic, batch.index)
+        topic = self._services.metadata.state.topics.get(batch.topic)
+        if topic is None:  # the replica of a deleted topic may still be open
+            raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)
+        if batch.topic in self.unknown_ids:
+            Permission(self._services.authorizer, self._session, WRITE_TOPIC).check(topic.name)
+        return self._services.replicas.partition_by_id(batch.topic, batch.index)
+
+    def _wait_for_partition(self, batch: Batch, pace: Pace | None) -> Partition:
+        if pace is None:
+            raise TooLong from None
+        if self._new_partitions is None:
+            self._new_partitions = NewPartitions(self._services, self._session, self._timeout_ms)
+        self._new_partitions.wait_for(batch.topic, batch.index)
+        return self._partition(batch)
+
+    def _wait_for_disk(self, log: Log, pace: Pace | None) -> None:
+        if pace is None:
+            raise TooLong
+        if self._may_wait_for_disk:
+            self._may_wait_for_disk = False
+            wait(log.directory.writer.catch_up())
+
+    def _admit(
+        self, partition: Partition, topic: str | bytes, records: memoryview, pace: Pace | None
+    ) -> Prepared | None:
+        """Apply all rules for a client's batch that the append itself does not."""
+        services, log = self._services, partition.log
+        if partition.internal:
+            raise ProtocolError(
+                ErrorCode.INVALID_TOPIC_EXCEPTION,
+                "this topic is internal; only the cluster's coordinators write to it",
+            )
+        if services.metadata.state.mirrored_topics:
+            services.metadata.state.check_writable(partition.topic_id)
+        prepared = None if log is None else self._prepare(partition, log, records, pace)
+        if services.refused_batches.refusals:
+            services.refused_batches.check(topic, partition, records, services.clock.now_ms())
+        if (limit := services.producer_limit) is not None and limit.is_full:
+            limit.check(partition, records)
+        return prepared
+
+    def _prepare(
+        self, partition: Partition, log: Log, records: memoryview, pace: Pace | None
+    ) -> Prepared | None:
+        """Read the records, if a rule of the topic needs that."""
+        prepared, timestamp_ms = None, self._services.clock.timestamp_ms()
+        if needs_preparing(records, log.config, timestamp_ms) and partition.is_leader:
+            if pace is None:
+                raise TooLong
+            prepared = prepare(records, log.config, timestamp_ms, pace)
+        if not log.config.schema_rules or not partition.is_leader:
+            return prepared
+        if self._services.schemas is None:  # the node is still starting
+            raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        validator, topic = self._services.schemas().validator, partition.topic
+        if pace is None and validator.accepts_at_once(topic, records, log.config):
+            return prepared
+        prepared = validator.prepare(topic, records, prepared, log.config, timestamp_ms, pace)
+        if isinstance(prepared.outcome, RecordsRefused):
+            client = client_text(self._session.client_id, self._session.host, self._session.port)
+            reason, now_ms = str(prepared.outcome.message), self._services.clock.now_ms()
+            validator.refusals.note(topic, client, reason, now_ms)
+        return prepared
+
+    def _append_to_transaction(
+        self, partition: Partition, records: memoryview, prepared: Prepared | None
+    ) -> Appended | asyncio.Future[Appended]:
+        if self._transactional_id is None:
+            message = "a transactional batch needs a transactional id"
+            raise ProtocolError(ErrorCode.INVALID_TXN_STATE, message)
+        try:
+            header = read_header(records)
+        except DecodeError as error:
+            raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, str(error)) from error
+        origin = BatchOrigin(
+            self._transactional_id,
+            header.producer_id,
+            header.producer_epoch,
+            is_implicit=self._version >= 12,
+            is_abortable=self._version >= 11,
+        )
+        admissions = self._services.admissions
+        return admissions.append(partition, records, origin, header.base_sequence, prepared)
+
+    def _refuse(self, batch: Batch, error: ProtocolError) -> None:
+        self.note_error(batch, error)
+        refused, now_ms = self._services.refused_batches, self._services.clock.now_ms()
+        refused.note(batch.topic, batch.index, batch.records, error.code, now_ms)
+
+    def note_error(self, batch: Batch, error: ProtocolError) -> None:
+        self.has_errors = True
+        self._services.errors.note(ApiKey.PRODUCE, error.code)
+        batch.error = error_result(batch.index, error.code, error.message, self._version)
+        if self._version >= 8 and isinstance(error, RecordsRefused):
+            errors = [BatchIndexAndErrorMessage(*one) for one in error.record_errors]
+            batch.error.record_errors = errors
+
+    # ---- the wait
+
+    def when_done(self, on_done: Callable[[Produce], None]) -> None:
+        """Call `on_done` when no batch waits: at once, or in the middle of a replica's effects."""
+        self._on_done = on_done
+        if self._open > 1:
+            self._services.deadlines.add(self, self._timeout_ms)
+        self.count_down()
+
+    def count_down(self) -> None:
+        self._open -= 1
+        if not self._open:
+            self._services.deadlines.discard(self, self._timeout_ms)
+            self._on_done(self)
+
+    def expire(self) -> None:
+        detach(self._time_out)
+
+    def _time_out(self) -> None:
+        for batch in self.batches:
+            SLICED.step(1)
+            if batch.request is not None:
+                batch.leave_partition()
+                batch.fail(ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMED_OUT))
+
+    def cancel(self) -> None:
+        """Stop waiting, since nobody reads the response. `on_done` is not called."""
+        self._services.deadlines.discard(self, self._timeout_ms)
+        for batch in self.batches:
+            batch.leave_partition()
+            batch.request = None
+
+    # ---- the response
+
+    def reply(self, pace: Pace = AT_ONCE) -> Reply[ProduceResponse | None]:
+        """After the appends: the response, or its future."""
+        if not self.acks:
+            return None
+        if self._open == 1:
+            return self.response(pace)
+        future: DirectFuture[ProduceResponse] = DirectFuture(loop=asyncio.get_running_loop())
+        future.on_done = None
+        self.when_done(partial(_respond, future))
+        return future
+
+    def response(self, pace: Pace = AT_ONCE) -> ProduceResponse:
+        response, topic = ProduceResponse(), None
+        endpoints: dict[int, NodeEndpoint] = {}
+        for batch in self.batches:
+            pace.step(1)
+            if batch.topic != topic:
+                topic = batch.topic
+                response.responses.append(_topic_response(topic))
+            result = batch.error or _result(batch.index, batch.appended)
+            if result.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER and self._version >= 10:
+                self._add_hint(batch.topic, result, endpoints)
+            response.responses[-1].partition_responses.append(result)
+        response.node_endpoints = [*endpoints.values()]
+        return response
+
+    def _add_hint(
+        self,
+        topic: str | bytes,
+        result: PartitionProduceResponse,
+        endpoints: dict[int, NodeEndpoint],
+    ) -> None:
+        state = self._services.metadata.state
+        hint = leader_hint(state, self._session.listener_name, topic, result.index)
+        if hint is None:
+            return
+        result.current_leader = LeaderIdAndEpoch(hint.leader_id, hint.leader_epoch)
+        if hint.endpoint is not None:
+            endpoints[hint.leader_id] = NodeEndpoint(
+                hint.leader_id, hint.endpoint.host, hint.endpoint.port, hint.rack
+            )
+
+
+async def _continue(
+    appending: Coroutine[Any, Any, Reply[ProduceResponse | None]], busy: asyncio.Future[None]
+) -> ProduceResponse | None:
+    try:
+        reply = await appending
+    finally:
+        busy.set_result(None)
+    return await reply if isinstance(reply, Awaitable) else reply
+
+
+def _respond(future: DirectFuture[ProduceResponse], request: Produce) -> None:
+    """A large response must not be created in the middle of a replica's effects."""
+    if len(request.batches) <= BATCHES_AT_ONCE_MAX:
+        future.finish(request.response())
+    else:
+        future.get_loop().call_soon(detach, lambda: future.finish(request.response(SLICED)))
+
+
+def _topic_response(topic: str | bytes) -> TopicProduceResponse:
+    if isinstance(topic, str):
+        return TopicProduceResponse(name=topic)
+    return TopicProduceResponse(topic_id=topic)
+
+
+def _result(index: int, appended: Appended) -> PartitionProduceResponse:
+    return PartitionProduceResponse(
+        index,
+        base_offset=appended.base_offset,
+        log_append_time_ms=appended.log_append_time_ms,
+        log_start_offset=appended.log_start_offset,
+    )
+
+
+def error_result(
+    index: int, code: ErrorCode, message: str | None, version: int
+) -> PartitionProduceResponse:
+    return PartitionProduceResponse(
+        index,
+        int(code),
+        base_offset=-1,
+        log_append_time_ms=-1,
+        log_start_offset=-1,
+        error_message=message if version >= 8 else None,
+    )
+
+
+def _first_error(batches: Sequence[Batch]) -> str:
+    topic, error = next((one.topic, one.error) for one in batches if one.error is not None)
+    name = topic if isinstance(topic, str) else topic.hex()
+    return f"Produce with acks=0 to {name}-{error.index}: {ErrorCode(error.error_code).name}"

@@ -1,0 +1,267 @@
+"""Serves the Fetch of a consumer that has read all but the newest batches.
+
+It decodes only the partitions that changed (fetching/wire.py), and sends their batches from memory
+(replication/feed.py). If a partition needs more, such as a read of its log or an error, the
+handler's `Fetch` continues with the same session and the rest of the wait.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
+from time import perf_counter_ns
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
+
+from broker.api.fetching import wire
+from broker.api.fetching.fetched_partitions import NO_SESSION, FetchedPartition, FetchSession
+from broker.api.fetching.sessions import FINAL_EPOCH, FetchContext
+from broker.api.handlers import fetch
+from broker.api.handlers.fetch_reader import Reader
+from broker.api.handlers.spec import Response
+from broker.api.network.exchange import Exchange, Route
+from broker.common import resolved
+from ottla.core import checked
+from ottla.core.errors import ProtocolError
+from ottla.core.slicing import TURN_MS
+from ottla.protocol.messages.fetch_response import FetchResponse
+from storage.runtime.memory import budget
+
+if TYPE_CHECKING:
+    from broker.api.handlers.services import BrokerServices
+    from broker.replication.interfaces import Offsets
+    from broker.replication.partition import Partition
+
+_REQUEST_BYTES_MAX: Final = 384 * 1024
+"""About 12,000 partitions."""
+_INCREMENTAL_BYTES_MAX: Final = 8 * 1024
+_CHANGED_MAX: Final = 256
+_RECORD_BYTES_MAX: Final = 256 * 1024
+"""Of one response. More is cheaper with sendfile."""
+_TURN_NS: Final = TURN_MS * 1_000_000
+
+_News: TypeAlias = dict[FetchedPartition, tuple["Partition", "Offsets", bytes]]
+"""What the client does not know: offsets, and perhaps batches."""
+
+
+class DirectRequests:
+    """What a broker's direct requests share. `finish` receives a fetch handler's responses."""
+
+    def __init__(
+        self, services: BrokerServices, finish: Callable[[Exchange, FetchResponse], Response]
+    ) -> None:
+        self.services = services
+        self.finish = finish
+        self._woken: OrderedDict[DirectFetch, None] = OrderedDict()
+
+    def schedule(self, woken: DirectFetch) -> None:
+        """Continue a fetch after this turn of the loop, which may change more of its partitions."""
+        if not self._woken:
+            asyncio.get_running_loop().call_soon(self._continue)
+        self._woken[woken] = None
+
+    def _continue(self) -> None:
+        begun_ns = now_ns = perf_counter_ns()
+        while self._woken and now_ns - begun_ns < _TURN_NS:
+            woken, _ = self._woken.popitem(last=False)
+            woken.resume()
+            before_ns, now_ns = now_ns, perf_counter_ns()
+            woken.route.session.used_ns += now_ns - before_ns
+        if self._woken:
+            asyncio.get_running_loop().call_soon(self._continue)
+
+
+class DirectFetch(Exchange):
+    """An exchange that waits in its fetch session, and in the node's deadlines."""
+
+    _fetched = FetchSession(by_topic_id=False)
+    """An empty one until the request is applied to its own."""
+    _sizes: dict[FetchedPartition, int] | None = None
+    """With a `min_bytes` above 1: what each partition had when it was last read."""
+
+    def serve(self, shared: DirectRequests, body: memoryview, is_queued: bool) -> bool:
+        """Serve the request with this body. False if the handler has to."""
+        # Behind another response, a copy of the records would wait, uncounted.
+        if is_queued or len(body) > _REQUEST_BYTES_MAX:
+            return False
+        codec, services = wire.codec_of(self.route.version), shared.services
+        request = codec.decode(body.tobytes())
+        if request is None:
+            return False
+        reader, now_ms = self.route.reader, services.clock.now_ms()
+        if reader is None or reader.options is not request[0] or checked.is_on:
+            reader = _resolve_reader(services, self.route, request[0])
+        self._shared, self._codec, self._reader = shared, codec, reader
+        if (fetched := self._apply(request, len(body), now_ms)) is None:
+            return False
+        self._fetched = fetched
+        self._wait_ms = self.route.session.limit_wait_ms(request[0].max_wait_ms, now_ms)
+        fetched.waiters[self] = None
+        self._is_due = self._wait_ms <= 0 or reader.min_bytes <= 0
+        is_idle = not fetched.changed and fetched.reader == reader.key and not self._is_due
+        if is_idle or not self._attempt():
+            services.deadlines.add(self, self._wait_ms)
+        return True
+
+    def _apply(self, request: wire.Request, size: int, now_ms: int) -> FetchSession | None:
+        """Apply the request to its session. None if that needs the handler."""
+        options, session_id, session_epoch, topics = request
+        sessions, codec = self._shared.services.fetch_sessions, self._codec
+        if session_id == NO_SESSION and session_epoch == FINAL_EPOCH:
+            committed_only = self._reader.committed_only
+            return sessions.implicit(self.route.session, codec, committed_only, topics, now_ms)
+        if size > _INCREMENTAL_BYTES_MAX:
+            return None
+        try:
+            fetched = sessions.advance(session_id, session_epoch, codec.by_topic_id, now_ms)
+        except ProtocolError:
+            return None
+        added = []
+        for topic, data in topics:
+            for position in codec.positions(data):
+                if fetched.move(topic, position) is None:
+                    added.append(FetchedPartition.at(topic, position))
+        if added or options.forgotten:
+            sessions.update(fetched, added, options.forgotten)
+        return fetched
+
+    def wake(self, partition: FetchedPartition | None) -> None:
+        if self._sizes and partition is not None:
+            self._sizes.pop(partition, None)
+        self._shared.schedule(self)
+
+    def expire(self) -> None:
+        self._is_due = True
+        self._shared.schedule(self)
+
+    def resume(self) -> None:
+        """Continue after `wake` or `expire`."""
+        try:
+            if self in self._fetched.waiters:
+                self._attempt()
+        except Exception as error:
+            self._leave()
+            self.complete(error)
+
+    def cancel(self) -> None:
+        if self in self._fetched.waiters:
+            self._leave()
+            self.complete(None)
+        else:
+            super().cancel()
+
+    def _leave(self) -> None:
+        self._shared.services.deadlines.discard(self, self._wait_ms)
+        self._fetched.leave(self)
+
+    def _attempt(self) -> bool:
+        """False if the fetch goes on waiting here."""
+        if self._reader.min_bytes > 1 and not self._is_due and self._lacks_bytes():
+            return False
+        news, size = self._read([*self._fetched.changed])
+        if news is None:
+            self._pass_to_handler()
+            return True
+        self._fetched.keep_changed(news)
+        if not size and not self._is_due:
+            return False
+        response = self._response(news, size)
+        self._leave()
+        self.complete(response)
+        return True
+
+    def _lacks_bytes(self) -> bool:
+        """Read only what has changed since the last call, or each append would cost all of it."""
+        sizes = self._sizes = self._sizes or {}
+        if len(self._fetched.changed) > _CHANGED_MAX:
+            return False
+        unread = self._fetched.changed.keys() - sizes.keys()
+        news, _ = self._read(unread)
+        if news is None:
+            return False
+        for one in unread:
+            sizes[one] = len(news[one][2]) if one in news else 0
+        return sum(sizes.values()) < self._reader.min_bytes
+
+    def _read(self, partitions: Iterable[FetchedPartition]) -> tuple[_News | None, int]:
+        """The news of these partitions, and the bytes of their records. None: ask the handler."""
+        fetched, reader = self._fetched, self._reader
+        is_current = fetched.reader == reader.key and reader.generation == resolved.generation
+        if not is_current or len(fetched.changed) > _CHANGED_MAX:
+            return None, 0
+        bytes_max = min(reader.bytes_max, _RECORD_BYTES_MAX, budget.response_bytes_max)
+        news: _News = {}
+        size = 0
+        for one in partitions:
+            replica = one.replica
+            if one.reader != reader.key or reader.rack or checked.is_on:
+                replica = _resolve_replica(reader, one)
+            if replica is None:
+                return None, 0
+            found = replica.read_recent(one, reader, min(one.bytes_max, bytes_max - size))
+            if found is None:
+                return None, 0
+            offsets, records = found
+            if records or not (fetched.lists_all or offsets == one.known):
+                news[one] = replica, offsets, records
+                size += len(records)
+            elif fetched.lists_all:
+                fetched.note_idle(one, offsets)
+        return news, size
+
+    def _response(self, news: _News, size: int) -> bytes | FetchResponse:
+        fetched, committed_only = self._fetched, self._reader.committed_only
+        if self._reader.quota_client is not None and (throttle_ms := self._reader.charge(size)):
+            return FetchResponse(throttle_time_ms=throttle_ms, session_id=fetched.session_id)
+        encoded = {}
+        for one, (replica, offsets, records) in news.items():
+            one.known = offsets
+            encoded[one] = self._codec.encode_partition(one.index, offsets, records, committed_only)
+            if records:
+                fetched.note_records_sent(one)
+                one.idle_offset = offsets[committed_only]
+                replica.traffic.bytes_out += len(records)
+                replica.traffic.records_out += offsets[committed_only] - one.fetch_offset
+        return fetched.response(self._codec, encoded)
+
+    def throttled_body(self) -> bytes:
+        return self.throttle_ms.to_bytes(4) + cast(bytes, self.reply)[4:]
+
+    def _pass_to_handler(self) -> None:
+        shared, fetched = self._shared, self._fetched
+        left_ms = 0 if self._is_due else shared.services.deadlines.left_ms(self, self._wait_ms)
+        reply = fetch.serve(
+            shared.services,
+            self.context(),
+            cast(wire.Options, self._reader.options)._replace(max_wait_ms=left_ms),
+            FetchContext(fetched, is_full=fetched.lists_all),
+            lambda response: cast(FetchResponse, shared.finish(self, response)),
+        )
+        self._leave()
+        if isinstance(reply, asyncio.Future):
+            self.wait_for(reply)
+        else:
+            self.complete(reply)
+
+
+def _resolve_reader(services: BrokerServices, route: Route, options: wire.Options) -> Reader:
+    kept, route.reader = route.reader, Reader(services, route.context(0), options)
+    if kept is not None and kept.options is options:
+        checked.compare(route.session, kept.limits(), route.reader.limits())
+    return route.reader
+
+
+def _resolve_replica(reader: Reader, one: FetchedPartition) -> Partition | None:
+    """The replica that may serve the partition to this reader. None: ask the handler."""
+    if one.reader != reader.key:
+        if one.last_fetched_epoch >= 0:
+            return None
+        try:
+            one.subscribe(reader.replica_of(one))
+        except ProtocolError:
+            return None
+        one.reader = reader.key
+    replica = cast("Partition", one.replica)
+    if checked.is_on:
+        checked.compare(one.key, kept=True, computed=reader.may_read(replica.topic))
+    return replica if reader.preferred_replica(replica, one.fetch_offset) is None else None

@@ -1,0 +1,157 @@
+"""Decodes the usual Produce, versions 5 to 13, and encodes its response without messages.
+
+    request                             response
+    transactional id · acks · time-out
+    topics: name or id · partitions:    the same bytes
+      index                             the same bytes
+      length · batch                    no error · base offset · append time · log start offset
+                                        no record errors or message (from 8)
+    no tagged fields                    the same bytes, around a throttle time
+
+The bytes between two batches are thus copied into the response. The generated codec decodes every
+other request, and encodes a response with errors. Both use handlers/produce_batches.py.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from struct import Struct
+from typing import TYPE_CHECKING, Final, cast
+
+from broker.api.handlers.produce_batches import BATCHES_AT_ONCE_MAX, Batch, Produce
+from broker.api.network.exchange import Exchange
+from broker.api.security.access import Operation, ResourceType
+from broker.common.kafka_fields import CLASSIC, FLEXIBLE, UNUSUAL, read_topic_id
+
+if TYPE_CHECKING:
+    from broker.api.handlers.services import BrokerServices
+    from broker.api.network.direct_fetch import DirectRequests
+
+VERSIONS: Final = range(5, 14)
+_FIRST_FLEXIBLE: Final = 9
+_BY_TOPIC_ID: Final = 13
+
+_ACKS_AND_TIMEOUT: Final = Struct(">hi")
+_INDEX: Final = Struct(">i")
+_RESULT: Final = Struct(">2xqqq")
+_NO_ERRORS: Final = {
+    **dict.fromkeys(range(5, 8), b""),
+    8: CLASSIC.count(0) + CLASSIC.null_text,
+    **dict.fromkeys(range(9, 14), FLEXIBLE.count(0) + FLEXIBLE.null_text),
+}
+"""By version: the record errors and the message of a partition."""
+_CLASSIC_END: Final = bytes(4)
+_FLEXIBLE_END: Final = bytes(7)
+"""The tagged fields of the last partition and topic, the throttle time, and the last tags."""
+
+
+class DirectProduce(Exchange):
+    _produce: Produce | None = None
+    """Set while the exchange waits for it, and not for a future."""
+
+    def serve(self, shared: DirectRequests, body: memoryview, is_queued: bool) -> bool:
+        """Serve the request with this body. False if the handler has to, with nothing changed."""
+        try:
+            produce = self._decode(shared.services, body)
+        except UNUSUAL:
+            return False
+        if produce is None:
+            return False
+        if not produce.append_at_once():
+            self.reply = produce.continue_in_slices()
+            self.is_done = self.has_response
+        elif produce.acks:
+            self._produce = produce
+            produce.when_done(self._respond)
+        else:
+            self.is_done = True
+        return True
+
+    def _decode(self, services: BrokerServices, body: memoryview) -> Produce | None:
+        """None if a part of the request is refused."""
+        session, version = self.route.session, self.route.version
+        fields = FLEXIBLE if version >= _FIRST_FLEXIBLE else CLASSIC
+        transactional_id, at = None, len(fields.null_text)
+        if body[:at] != fields.null_text:
+            transactional_id, at = fields.read_text(body, 0)
+        acks, timeout_ms = _ACKS_AND_TIMEOUT.unpack_from(body, at)
+        batches, self._gaps = _decode_batches(body, at + _ACKS_AND_TIMEOUT.size, version)
+        if acks != -1 and (transactional_id is not None or acks not in (0, 1)):
+            return None
+        if services.authorizer.allows_all or self._may_write(services, transactional_id, batches):
+            return Produce(services, session, version, transactional_id, acks, timeout_ms, batches)
+        return None
+
+    def _may_write(
+        self, services: BrokerServices, transactional_id: str | None, batches: Sequence[Batch]
+    ) -> bool:
+        allows, session = services.authorizer.allows, self.route.session
+        for batch in batches:
+            name = batch.topic
+            if not isinstance(name, str):
+                if (topic := services.metadata.state.topics.get(name)) is None:
+                    return False
+                name = topic.name
+            if not allows(session, Operation.WRITE, ResourceType.TOPIC, name):
+                return False
+        return transactional_id is None or allows(
+            session, Operation.WRITE, ResourceType.TRANSACTIONAL_ID, transactional_id
+        )
+
+    def _respond(self, produce: Produce) -> None:
+        self._produce = None
+        if produce.has_errors:
+            self.complete(produce.response())
+            return
+        version, parts = self.route.version, list[bytes]()
+        for gap, batch in zip(self._gaps, produce.batches, strict=True):
+            found = batch.appended
+            result = _RESULT.pack(
+                found.base_offset, found.log_append_time_ms, found.log_start_offset
+            )
+            parts += (gap, result, _NO_ERRORS[version])
+        parts.append(_FLEXIBLE_END if version >= _FIRST_FLEXIBLE else _CLASSIC_END)
+        self.complete(b"".join(parts))
+
+    def throttled_body(self) -> bytes:
+        body = cast(bytes, self.reply)
+        end = len(body) - (self.route.version >= _FIRST_FLEXIBLE)
+        return body[: end - 4] + self.throttle_ms.to_bytes(4) + body[end:]
+
+    def cancel(self) -> None:
+        produce, self._produce = self._produce, None
+        if produce is None:
+            super().cancel()
+        else:
+            produce.cancel()
+            self.complete(None)
+
+
+def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch], list[bytes]]:
+    """The batches from position `at` on, and the bytes before each. Raises one of `UNUSUAL`."""
+    fields = FLEXIBLE if version >= _FIRST_FLEXIBLE else CLASSIC
+    read_topic = read_topic_id if version >= _BY_TOPIC_ID else fields.read_text
+    batches: list[Batch] = []
+    gaps, end = [], at
+    topic_count, at = fields.read_count(body, at)
+    for _ in range(topic_count):
+        topic, at = read_topic(body, at)
+        count, at = fields.read_count(body, at)
+        if not 0 < count <= BATCHES_AT_ONCE_MAX - len(batches):
+            raise ValueError("no batches, or too many")
+        for _ in range(count):
+            gaps.append(body[end : at + _INDEX.size].tobytes())
+            size, start = fields.read_count(body, at + _INDEX.size)
+            end = start + size
+            batches.append(Batch(topic, _INDEX.unpack_from(body, at)[0], body[start:end]))
+            at = _skip(body, end, fields.no_tags)
+        at = _skip(body, at, fields.no_tags)
+    if not batches or _skip(body, at, fields.no_tags) != len(body):
+        raise ValueError("no batches, or another length")
+    return batches, gaps
+
+
+def _skip(body: memoryview, at: int, no_tags: bytes) -> int:
+    if no_tags and body[at]:
+        raise ValueError("tagged fields")
+    return at + len(no_tags)

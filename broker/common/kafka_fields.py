@@ -1,0 +1,112 @@
+"""Counts, texts and topics in Kafka's two encodings, for the direct codecs of Produce and Fetch.
+
+               classic                  flexible (KIP-482)
+    count      int32                    unsigned varint, one higher; 0 is null
+    text       int16 length · UTF-8     count · UTF-8
+    tags       nothing                  after each structure; 0 if there are none
+
+A reader receives a position, and returns the value and the position after it. It raises one of
+`UNUSUAL` for a null, a malformed value, or a value beyond the limits of the direct codecs. The
+generated codec then decodes the request.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import lru_cache
+from struct import Struct
+from typing import Final, TypeAlias
+
+from ottla.protocol.wire import write_uvarint
+
+UNUSUAL: Final = (struct.error, IndexError, ValueError)
+TEXT_BYTES_MAX: Final = 255
+_TOPIC_ID_BYTES: Final = 16
+_COUNT: Final = Struct(">I")
+_LENGTH: Final = Struct(">H")
+
+Bytes: TypeAlias = bytes | memoryview
+
+
+@dataclass(frozen=True, slots=True)
+class Encoding:
+    read_count: Callable[[Bytes, int], tuple[int, int]]
+    read_text: Callable[[Bytes, int], tuple[str, int]]
+    count: Callable[[int], bytes]
+    text: Callable[[str], bytes]
+    null_text: bytes
+    no_tags: bytes
+
+
+def read_topic_id(body: Bytes, at: int) -> tuple[bytes, int]:
+    return bytes(body[at : at + _TOPIC_ID_BYTES]), at + _TOPIC_ID_BYTES
+
+
+def _read_classic_count(body: Bytes, at: int) -> tuple[int, int]:
+    return _COUNT.unpack_from(body, at)[0], at + _COUNT.size
+
+
+def _read_classic_text(body: Bytes, at: int) -> tuple[str, int]:
+    return _text_of(body, at + _LENGTH.size, _LENGTH.unpack_from(body, at)[0])
+
+
+def _read_compact_count(body: Bytes, at: int) -> tuple[int, int]:
+    """Up to three bytes, which is 2 MiB."""
+    if 0 < body[at] < 128:
+        return body[at] - 1, at + 1
+    low, middle = body[at], body[at + 1]
+    if low and 0 < middle < 128:
+        return (low & 127 | middle << 7) - 1, at + 2
+    if low and middle and 0 < body[at + 2] < 128:
+        return (low & 127 | (middle & 127) << 7 | body[at + 2] << 14) - 1, at + 3
+    raise ValueError("null, padded, or longer than three bytes")
+
+
+def _read_compact_text(body: Bytes, at: int) -> tuple[str, int]:
+    length, at = _read_compact_count(body, at)
+    return _text_of(body, at, length)
+
+
+def _text_of(body: Bytes, at: int, length: int) -> tuple[str, int]:
+    if length > TEXT_BYTES_MAX:
+        raise ValueError("longer than any name of a topic")
+    return str(body[at : at + length], "utf-8"), at + length
+
+
+@lru_cache(maxsize=4_096)
+def _compact_count(count: int) -> bytes:
+    out = bytearray()
+    write_uvarint(out, count + 1)
+    return bytes(out)
+
+
+@lru_cache(maxsize=4_096)
+def _compact_text(text: str) -> bytes:
+    data = text.encode()
+    return _compact_count(len(data)) + data
+
+
+@lru_cache(maxsize=4_096)
+def _classic_text(text: str) -> bytes:
+    data = text.encode()
+    return _LENGTH.pack(len(data)) + data
+
+
+CLASSIC: Final = Encoding(
+    _read_classic_count,
+    _read_classic_text,
+    _COUNT.pack,
+    _classic_text,
+    null_text=b"\xff\xff",
+    no_tags=b"",
+)
+FLEXIBLE: Final = Encoding(
+    _read_compact_count,
+    _read_compact_text,
+    _compact_count,
+    _compact_text,
+    null_text=b"\0",
+    no_tags=b"\0",
+)
