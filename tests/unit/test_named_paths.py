@@ -57,7 +57,7 @@ def test_the_paths_of_ruff_exist():
     ruff = TOOLS["ruff"]
     for pattern in ruff["lint"]["per-file-ignores"]:
         matching(*alternatives(pattern))
-    matching(*(f"broker/**/{name}" for name in ruff["extend-exclude"]))
+    matching(*(name if "/" in name else f"broker/**/{name}" for name in ruff["extend-exclude"]))
     assert [folder for folder in ruff["src"] if not (ROOT / folder).is_dir()] == []
 
 
