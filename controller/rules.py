@@ -55,7 +55,7 @@ from ottla.core.group_configs import (
     SESSION_TIMEOUT_MS,
     SHARE_ASSIGNMENT_INTERVAL_MS,
 )
-from ottla.core.topic_configs import BACKUP_ENABLE, DELETION_PROTECTION, SCHEMA_CONFIGS, is_tiered
+from ottla.core.topic_configs import TOPIC_SETTINGS, is_tiered
 
 RULES_FEATURE: Final = "metadata.version"
 LEVEL_MIN: Final = 7
@@ -64,37 +64,26 @@ LEVEL_FIRST: Final = 25
 LEVEL_MAX: Final = 29
 """The latest level that this release supports."""
 
+_DECLARED_LEVELS: Final[Mapping[tuple[str, str], int]] = {
+    (kind, name): one.level
+    for one in TOPIC_SETTINGS.values()
+    for kind, name in ((TOPIC, one.spec.name), (BROKER, one.spec.broker_setting))
+    if name is not None
+}
+"""The levels of topic settings and of their defaults. The sets below have all other settings."""
 _ADDRESS_LIMITS: Final = "max.connections.per.ip.overrides"
 _SETTINGS_SINCE_26: Final[Mapping[str, frozenset[str]]] = {
-    TOPIC: frozenset(
-        {
-            "errors.deadletterqueue.group.enable",
-            "local.retention.bytes",
-            "local.retention.ms",
-            "max.decompressed.message.bytes",
-            "remote.copy.lag.bytes",
-            "remote.copy.lag.ms",
-            "remote.log.copy.disable",
-            "remote.log.delete.on.disable",
-            "remote.storage.enable",
-        }
-    ),
     BROKER: frozenset(
         {
             "errors.deadletterqueue.auto.create.topics.enable",
             "errors.deadletterqueue.topic.name.prefix",
-            "log.local.retention.bytes",
-            "log.local.retention.ms",
             _ADDRESS_LIMITS,
             *DEFAULT_ONLY_BROKER_CONFIGS,
         }
     ),
     GROUP: frozenset(GROUP_CONFIGS) - {SESSION_TIMEOUT_MS, HEARTBEAT_INTERVAL_MS},
 }
-_SETTINGS_SINCE_27: Final = frozenset(
-    {DELETION_PROTECTION, DEMOTED.name, BACKUP_ENABLE, "ottla.log.backup.enable"}
-    | {config.name for config in SCHEMA_CONFIGS}
-)
+_SETTINGS_SINCE_27: Final = frozenset({DEMOTED.name})
 _SETTINGS_SINCE_28: Final = frozenset(config.name for config in (DRAINED, *HEALING_CONFIGS))
 _SETTINGS_SINCE_29: Final = frozenset(config.name for config in ASSIGNMENT_INTERVALS.values())
 _DEFAULT_ONLY_BELOW_29: Final = frozenset({ASSIGNMENT_INTERVAL_MS, SHARE_ASSIGNMENT_INTERVAL_MS})
@@ -138,16 +127,28 @@ def newer_settings_fault(state: ClusterState, kind: str, values: Mapping[str, st
 
 def _level_of(kind: str, name: str, value: str) -> int:
     """The first level that accepts this value of a setting."""
+    return max(_level_of_name(kind, name), _level_of_value(name, value))
+
+
+def _level_of_name(kind: str, name: str) -> int:
+    """The first level that knows a setting."""
     if name in _SETTINGS_SINCE_29:
-        return 29
-    if name in _DEFAULT_ONLY_BELOW_29 and value.strip() != GROUP_CONFIGS[name].default:
         return 29
     if name in _SETTINGS_SINCE_28:
         return 28
-    if name in _SETTINGS_SINCE_27 or is_tiered({name: value}):
+    if name in _SETTINGS_SINCE_27:
         return 27
-    if name == _ADDRESS_LIMITS and value.strip():
+    if name in _SETTINGS_SINCE_26.get(kind, ()):
+        return 26
+    return _DECLARED_LEVELS.get((kind, name), LEVEL_FIRST)
+
+
+def _level_of_value(name: str, value: str) -> int:
+    """Some values need a later level than their setting."""
+    if name in _DEFAULT_ONLY_BELOW_29 and value.strip() != GROUP_CONFIGS[name].default:
+        return 29
+    if is_tiered({name: value}) or (name == _ADDRESS_LIMITS and value.strip()):
         return 27
-    if name in _SETTINGS_SINCE_26.get(kind, ()) or (name in _POLICIES and not split_list(value)):
+    if name in _POLICIES and not split_list(value):
         return 26
     return LEVEL_FIRST

@@ -11,19 +11,20 @@ from typing import Final
 
 from broker.archive.notes import Notes
 from ottla.core.config_spec import split_list
-from ottla.core.topic_configs import TOPIC_CONFIGS, is_tiered, topic_configs_fault
+from ottla.core.topic_configs import (
+    TOPIC_CONFIGS,
+    TOPIC_SETTINGS,
+    OnRestore,
+    is_tiered,
+    topic_configs_fault,
+)
 from storage.generated.archive_pb2 import Topic
 
 _POLICY: Final = "cleanup.policy"
 _MIN_ISR: Final = "min.insync.replicas"
 _RETENTION: Final = ("retention.ms", "retention.bytes")
 _KEPT: Final = frozenset(
-    {
-        *(_POLICY, *_RETENTION, "unclean.leader.election.enable"),
-        *("delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"),
-        *("max.message.bytes", "message.timestamp.type"),
-        *("message.timestamp.before.max.ms", "message.timestamp.after.max.ms"),
-    }
+    name for name, one in TOPIC_SETTINGS.items() if one.restore is OnRestore.KEEP_OLD_DEFAULT
 )
 BUILT_IN: Final = {name: one.default for name, one in TOPIC_CONFIGS.items() if one.broker_setting}
 

@@ -27,8 +27,9 @@ from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
 from ottla.core.slicing import paced
 from ottla.core.topic_configs import (
-    DELETION_PROTECTION,
     TOPIC_CONFIGS,
+    TOPIC_SETTINGS,
+    OnMirror,
     effective_topic_configs,
     is_tiered,
     topic_config_fault,
@@ -56,16 +57,17 @@ _TOPICS_PER_REQUEST: Final = 200
 _OWN_SETTING: Final = 1
 _METADATA_WITH_RIGHTS: Final = 8
 _RETENTION: Final = ("retention.ms", "retention.bytes")
-_ALWAYS_SET: Final = ("cleanup.policy", *_RETENTION)
-"""So that a later change of this cluster's defaults cannot delete records."""
 _TIMESTAMP_BOUNDS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
 _FORMER_TIMESTAMP_BOUND: Final = "message.timestamp.difference.max.ms"
-_SET_IF_DIFFERENT: Final = (
-    *("delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"),
-    *("compression.type", "max.message.bytes", "message.timestamp.type", *_TIMESTAMP_BOUNDS),
-)
-_SET_AT_FIRST: Final = ("flush.messages", "flush.ms", DELETION_PROTECTION)
-"""They protect records. Afterwards they belong to this cluster."""
+
+
+def _settings_with(rule: OnMirror) -> tuple[str, ...]:
+    return tuple(name for name, one in TOPIC_SETTINGS.items() if one.mirror is rule)
+
+
+_ALWAYS_SET: Final = _settings_with(OnMirror.FOLLOW_ALWAYS)
+_SET_IF_DIFFERENT: Final = _settings_with(OnMirror.FOLLOW_IF_DIFFERENT)
+_SET_AT_FIRST: Final = _settings_with(OnMirror.COPY_ONCE)
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,11 +3,15 @@
 The controller validates with this table, DescribeConfigs shows it, and each log is configured from
 it. The settings of tiered storage (KIP-405, KIP-950) are compared with each other only for a topic
 that is tiered, as in Kafka.
+
+A declaration (`TopicSetting`) also has the level, and how a restore and a mirror treat it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import KW_ONLY, dataclass
+from enum import Enum, auto
 from typing import Final
 
 from ottla.core.config_spec import (
@@ -36,6 +40,48 @@ FOLLOWER_THROTTLED_REPLICAS: Final = "follower.replication.throttled.replicas"
 REMOTE_STORAGE_ENABLE: Final = "remote.storage.enable"
 _COPY_DISABLE: Final = "remote.log.copy.disable"
 _DELETE_ON_DISABLE: Final = "remote.log.delete.on.disable"
+
+
+class OnRestore(Enum):
+    """What a restored topic uses if the old and the new cluster have different defaults.
+
+    A topic's own value is always restored.
+    """
+
+    USE_NEW_DEFAULT = auto()
+    KEEP_OLD_DEFAULT = auto()
+    """The old default becomes the topic's own value. For settings that decide which records are
+    deleted or accepted."""
+
+
+class OnMirror(Enum):
+    """How a mirror's copy of a topic gets its value. Users cannot change a value that follows."""
+
+    FOLLOW_OWN = auto()
+    """The copy follows the source topic's own value, and ignores the source's default."""
+    FOLLOW_IF_DIFFERENT = auto()
+    """The copy also follows the source's default, if that differs from this cluster's."""
+    FOLLOW_ALWAYS = auto()
+    """The copy always has the source's value as its own, so that a later change of this cluster's
+    default cannot delete records."""
+    COPY_ONCE = auto()
+    """A new copy gets the source topic's own value, which protects records. Afterwards the value
+    belongs to this cluster."""
+    LOCAL = auto()
+    """Each cluster chooses its own value."""
+
+
+@dataclass(frozen=True, slots=True)
+class TopicSetting:
+    """The declaration of one setting of topics."""
+
+    spec: ConfigSpec
+    _: KW_ONLY
+    level: int
+    """The first level of metadata.version that accepts the setting and its `broker_setting`.
+    Single values may need a higher one (controller/rules.py)."""
+    restore: OnRestore = OnRestore.USE_NEW_DEFAULT
+    mirror: OnMirror = OnMirror.FOLLOW_OWN
 
 
 def _policy_fault(value: str) -> str | None:
@@ -97,273 +143,432 @@ def _schema_configs(part: str) -> tuple[ConfigSpec, ...]:
 SCHEMA_CONFIGS: Final = (*_schema_configs("key"), *_schema_configs("value"))
 
 _ALL: Final = (
-    *SCHEMA_CONFIGS,
-    ConfigSpec(
-        "cleanup.policy",
-        ConfigType.LIST,
-        "delete",
-        "How old records are removed: delete removes them by age and size, compact keeps the "
-        "last record of each key. An empty list keeps all records for ever.",
-        "log.cleanup.policy",
-        "a list of compact and delete, which may be empty",
-        _policy_fault,
+    *(TopicSetting(spec, level=27) for spec in SCHEMA_CONFIGS),
+    TopicSetting(
+        ConfigSpec(
+            "cleanup.policy",
+            ConfigType.LIST,
+            "delete",
+            "How old records are removed: delete removes them by age and size, compact keeps the "
+            "last record of each key. An empty list keeps all records for ever.",
+            "log.cleanup.policy",
+            "a list of compact and delete, which may be empty",
+            _policy_fault,
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_ALWAYS,
     ),
-    ConfigSpec(
-        "compression.gzip.level",
-        ConfigType.INT,
-        "-1",
-        "Level of the broker's own gzip compression; -1 is the library's default.",
-        "compression.gzip.level",
-        "-1, or a whole number from 1 to 9",
-        lambda value: None if value.strip() == "-1" else number_fault(parse_int, 1, 9)(value),
+    TopicSetting(
+        ConfigSpec(
+            "compression.gzip.level",
+            ConfigType.INT,
+            "-1",
+            "Level of the broker's own gzip compression; -1 is the library's default.",
+            "compression.gzip.level",
+            "-1, or a whole number from 1 to 9",
+            lambda value: None if value.strip() == "-1" else number_fault(parse_int, 1, 9)(value),
+        ),
+        level=25,
     ),
-    int_config(
-        "compression.lz4.level",
-        9,
-        "Level of the broker's own lz4 compression.",
-        minimum=1,
-        maximum=17,
-        broker_setting="compression.lz4.level",
+    TopicSetting(
+        int_config(
+            "compression.lz4.level",
+            9,
+            "Level of the broker's own lz4 compression.",
+            minimum=1,
+            maximum=17,
+            broker_setting="compression.lz4.level",
+        ),
+        level=25,
     ),
-    choice_config(
-        "compression.type",
-        "producer",
-        "Compression of stored batches. producer keeps the compression of the client.",
-        ("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
-        broker_setting="compression.type",
+    TopicSetting(
+        choice_config(
+            "compression.type",
+            "producer",
+            "Compression of stored batches. producer keeps the compression of the client.",
+            ("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
+            broker_setting="compression.type",
+        ),
+        level=25,
+        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
     ),
-    int_config(
-        "compression.zstd.level",
-        3,
-        "Level of the broker's own zstd compression.",
-        minimum=-131072,
-        maximum=22,
-        broker_setting="compression.zstd.level",
+    TopicSetting(
+        int_config(
+            "compression.zstd.level",
+            3,
+            "Level of the broker's own zstd compression.",
+            minimum=-131072,
+            maximum=22,
+            broker_setting="compression.zstd.level",
+        ),
+        level=25,
     ),
-    long_config(
-        "delete.retention.ms",
-        _DAY_MS,
-        "How long a compacted topic keeps tombstones.",
-        minimum=0,
-        broker_setting="log.cleaner.delete.retention.ms",
+    TopicSetting(
+        long_config(
+            "delete.retention.ms",
+            _DAY_MS,
+            "How long a compacted topic keeps tombstones.",
+            minimum=0,
+            broker_setting="log.cleaner.delete.retention.ms",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
     ),
-    boolean_config(
-        DEAD_LETTER_GROUP_ENABLE,
-        "Whether share groups may use the topic as their dead letter topic.",
+    TopicSetting(
+        boolean_config(
+            DEAD_LETTER_GROUP_ENABLE,
+            "Whether share groups may use the topic as their dead letter topic.",
+        ),
+        level=26,
     ),
-    long_config(
-        "file.delete.delay.ms",
-        60_000,
-        "How long a deleted file stays on disk, so that running reads can finish.",
-        minimum=0,
-        broker_setting="log.segment.delete.delay.ms",
+    TopicSetting(
+        long_config(
+            "file.delete.delay.ms",
+            60_000,
+            "How long a deleted file stays on disk, so that running reads can finish.",
+            minimum=0,
+            broker_setting="log.segment.delete.delay.ms",
+        ),
+        level=25,
     ),
-    long_config(
-        "flush.messages",
-        LONG_MAX,
-        "Number of records after which the log is written to disk. With 1, a record counts only "
-        "when it is on disk.",
-        minimum=1,
-        broker_setting="log.flush.interval.messages",
+    TopicSetting(
+        long_config(
+            "flush.messages",
+            LONG_MAX,
+            "Number of records after which the log is written to disk. With 1, a record counts "
+            "only when it is on disk.",
+            minimum=1,
+            broker_setting="log.flush.interval.messages",
+        ),
+        level=25,
+        mirror=OnMirror.COPY_ONCE,
     ),
-    long_config(
-        "flush.ms",
-        LONG_MAX,
-        "Age of the oldest unwritten record at which the log is written to disk.",
-        minimum=0,
-        broker_setting="log.flush.interval.ms",
+    TopicSetting(
+        long_config(
+            "flush.ms",
+            LONG_MAX,
+            "Age of the oldest unwritten record at which the log is written to disk.",
+            minimum=0,
+            broker_setting="log.flush.interval.ms",
+        ),
+        level=25,
+        mirror=OnMirror.COPY_ONCE,
     ),
-    list_config(
-        FOLLOWER_THROTTLED_REPLICAS,
-        "",
-        "Followers that obey follower.replication.throttled.rate until they are in sync.",
-        _THROTTLED,
-        _throttled_fault,
+    TopicSetting(
+        list_config(
+            FOLLOWER_THROTTLED_REPLICAS,
+            "",
+            "Followers that obey follower.replication.throttled.rate until they are in sync.",
+            _THROTTLED,
+            _throttled_fault,
+        ),
+        level=25,
+        mirror=OnMirror.LOCAL,
     ),
-    int_config(
-        "index.interval.bytes",
-        4096,
-        "Bytes of the log between two entries in its offset index.",
-        minimum=0,
-        broker_setting="log.index.interval.bytes",
+    TopicSetting(
+        int_config(
+            "index.interval.bytes",
+            4096,
+            "Bytes of the log between two entries in its offset index.",
+            minimum=0,
+            broker_setting="log.index.interval.bytes",
+        ),
+        level=25,
     ),
-    list_config(
-        LEADER_THROTTLED_REPLICAS,
-        "",
-        "Leaders that obey leader.replication.throttled.rate towards followers that are not in "
-        "sync.",
-        _THROTTLED,
-        _throttled_fault,
+    TopicSetting(
+        list_config(
+            LEADER_THROTTLED_REPLICAS,
+            "",
+            "Leaders that obey leader.replication.throttled.rate towards followers that are not in "
+            "sync.",
+            _THROTTLED,
+            _throttled_fault,
+        ),
+        level=25,
+        mirror=OnMirror.LOCAL,
     ),
-    long_config(
-        "local.retention.bytes",
-        -2,
-        "For a tiered topic: bytes of a partition that stay on local disks. -2 means "
-        "retention.bytes.",
-        minimum=-2,
-        broker_setting="log.local.retention.bytes",
+    TopicSetting(
+        long_config(
+            "local.retention.bytes",
+            -2,
+            "For a tiered topic: bytes of a partition that stay on local disks. -2 means "
+            "retention.bytes.",
+            minimum=-2,
+            broker_setting="log.local.retention.bytes",
+        ),
+        level=26,
+        mirror=OnMirror.LOCAL,
     ),
-    long_config(
-        "local.retention.ms",
-        -2,
-        "For a tiered topic: time that records stay on local disks. -2 means retention.ms.",
-        minimum=-2,
-        broker_setting="log.local.retention.ms",
+    TopicSetting(
+        long_config(
+            "local.retention.ms",
+            -2,
+            "For a tiered topic: time that records stay on local disks. -2 means retention.ms.",
+            minimum=-2,
+            broker_setting="log.local.retention.ms",
+        ),
+        level=26,
+        mirror=OnMirror.LOCAL,
     ),
-    long_config(
-        "max.compaction.lag.ms",
-        LONG_MAX,
-        "Longest time that a record stays uncompacted.",
-        minimum=1,
-        broker_setting="log.cleaner.max.compaction.lag.ms",
+    TopicSetting(
+        long_config(
+            "max.compaction.lag.ms",
+            LONG_MAX,
+            "Longest time that a record stays uncompacted.",
+            minimum=1,
+            broker_setting="log.cleaner.max.compaction.lag.ms",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
     ),
-    default_only_config(
-        "max.decompressed.message.bytes",
-        ConfigType.INT,
-        "2147483639",
-        "Largest record after decompression. Ottla limits the decompressed size of each batch.",
+    TopicSetting(
+        default_only_config(
+            "max.decompressed.message.bytes",
+            ConfigType.INT,
+            "2147483639",
+            "Largest record after decompression. Ottla limits the decompressed size of each batch.",
+        ),
+        level=26,
     ),
-    int_config(
-        "max.message.bytes",
-        1_048_588,
-        "Largest record batch, as it is sent.",
-        minimum=0,
-        broker_setting="message.max.bytes",
+    TopicSetting(
+        int_config(
+            "max.message.bytes",
+            1_048_588,
+            "Largest record batch, as it is sent.",
+            minimum=0,
+            broker_setting="message.max.bytes",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
     ),
-    long_config(
-        "message.timestamp.after.max.ms",
-        3_600_000,
-        "How far in the future the timestamp of a record may be.",
-        minimum=0,
-        broker_setting="log.message.timestamp.after.max.ms",
+    TopicSetting(
+        long_config(
+            "message.timestamp.after.max.ms",
+            3_600_000,
+            "How far in the future the timestamp of a record may be.",
+            minimum=0,
+            broker_setting="log.message.timestamp.after.max.ms",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
     ),
-    long_config(
-        "message.timestamp.before.max.ms",
-        LONG_MAX,
-        "How far in the past the timestamp of a record may be.",
-        minimum=0,
-        broker_setting="log.message.timestamp.before.max.ms",
+    TopicSetting(
+        long_config(
+            "message.timestamp.before.max.ms",
+            LONG_MAX,
+            "How far in the past the timestamp of a record may be.",
+            minimum=0,
+            broker_setting="log.message.timestamp.before.max.ms",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
     ),
-    choice_config(
-        "message.timestamp.type",
-        "CreateTime",
-        "Whether a record keeps the producer's timestamp or gets the broker's.",
-        ("CreateTime", "LogAppendTime"),
-        broker_setting="log.message.timestamp.type",
+    TopicSetting(
+        choice_config(
+            "message.timestamp.type",
+            "CreateTime",
+            "Whether a record keeps the producer's timestamp or gets the broker's.",
+            ("CreateTime", "LogAppendTime"),
+            broker_setting="log.message.timestamp.type",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
     ),
-    ConfigSpec(
-        "min.cleanable.dirty.ratio",
-        ConfigType.DOUBLE,
-        "0.5",
-        "Uncompacted share of a log at which its compaction starts.",
-        "log.cleaner.min.cleanable.ratio",
-        "a number from 0 to 1",
-        number_fault(float, 0, 1),
+    TopicSetting(
+        ConfigSpec(
+            "min.cleanable.dirty.ratio",
+            ConfigType.DOUBLE,
+            "0.5",
+            "Uncompacted share of a log at which its compaction starts.",
+            "log.cleaner.min.cleanable.ratio",
+            "a number from 0 to 1",
+            number_fault(float, 0, 1),
+        ),
+        level=25,
     ),
-    long_config(
-        "min.compaction.lag.ms",
-        0,
-        "Shortest time that a record stays uncompacted.",
-        minimum=0,
-        broker_setting="log.cleaner.min.compaction.lag.ms",
+    TopicSetting(
+        long_config(
+            "min.compaction.lag.ms",
+            0,
+            "Shortest time that a record stays uncompacted.",
+            minimum=0,
+            broker_setting="log.cleaner.min.compaction.lag.ms",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_IF_DIFFERENT,
     ),
-    int_config(
-        "min.insync.replicas",
-        1,
-        "Replicas in sync below which acks=all is refused and nothing new becomes readable. "
-        "A partition with fewer replicas needs all of them.",
-        minimum=1,
-        broker_setting="min.insync.replicas",
+    TopicSetting(
+        int_config(
+            "min.insync.replicas",
+            1,
+            "Replicas in sync below which acks=all is refused and nothing new becomes readable. A "
+            "partition with fewer replicas needs all of them.",
+            minimum=1,
+            broker_setting="min.insync.replicas",
+        ),
+        level=25,
+        # A restore and a new copy keep a higher value if they have enough replicas for it.
+        mirror=OnMirror.LOCAL,
     ),
-    boolean_config(
-        "preallocate",
-        "Has no effect: files grow when they are written.",
-        broker_setting="log.preallocate",
+    TopicSetting(
+        boolean_config(
+            "preallocate",
+            "Has no effect: files grow when they are written.",
+            broker_setting="log.preallocate",
+        ),
+        level=25,
     ),
-    long_config(
-        "remote.copy.lag.bytes",
-        -1,
-        "Has no effect: ottla.archive.lag.max.ms decides when records are uploaded.",
-        minimum=-1,
+    TopicSetting(
+        long_config(
+            "remote.copy.lag.bytes",
+            -1,
+            "Has no effect: ottla.archive.lag.max.ms decides when records are uploaded.",
+            minimum=-1,
+        ),
+        level=26,
+        mirror=OnMirror.LOCAL,
     ),
-    long_config(
-        "remote.copy.lag.ms",
-        0,
-        "Has no effect: ottla.archive.lag.max.ms decides when records are uploaded.",
-        minimum=-1,
+    TopicSetting(
+        long_config(
+            "remote.copy.lag.ms",
+            0,
+            "Has no effect: ottla.archive.lag.max.ms decides when records are uploaded.",
+            minimum=-1,
+        ),
+        level=26,
+        mirror=OnMirror.LOCAL,
     ),
-    boolean_config(
-        _COPY_DISABLE,
-        "For a tiered topic: suspend local retention, so that new records stay on local disks.",
+    TopicSetting(
+        boolean_config(
+            _COPY_DISABLE,
+            "For a tiered topic: suspend local retention, so that new records stay on local disks.",
+        ),
+        level=26,
+        mirror=OnMirror.LOCAL,
     ),
-    boolean_config(
-        _DELETE_ON_DISABLE,
-        "Allow turning remote.storage.enable off, which deletes the records that only the archive "
-        "has.",
+    TopicSetting(
+        boolean_config(
+            _DELETE_ON_DISABLE,
+            "Allow turning remote.storage.enable off, which deletes the records that only the "
+            "archive has.",
+        ),
+        level=26,
+        mirror=OnMirror.LOCAL,
     ),
-    boolean_config(
-        REMOTE_STORAGE_ENABLE,
-        "Tiered storage: brokers keep only recent records, and read older ones from the archive.",
+    TopicSetting(
+        boolean_config(
+            REMOTE_STORAGE_ENABLE,
+            "Tiered storage: brokers keep only recent records, and read older ones from the "
+            "archive.",
+        ),
+        level=26,
+        mirror=OnMirror.LOCAL,
     ),
-    long_config(
-        "retention.bytes",
-        -1,
-        "Size of a partition above which its oldest segments are deleted. -1 means no limit.",
-        minimum=-1,
-        broker_setting="log.retention.bytes",
+    TopicSetting(
+        long_config(
+            "retention.bytes",
+            -1,
+            "Size of a partition above which its oldest segments are deleted. -1 means no limit.",
+            minimum=-1,
+            broker_setting="log.retention.bytes",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_ALWAYS,
     ),
-    long_config(
-        "retention.ms",
-        7 * _DAY_MS,
-        "Age at which a segment is deleted; -1 is never.",
-        minimum=-1,
-        broker_setting="log.retention.ms",
+    TopicSetting(
+        long_config(
+            "retention.ms",
+            7 * _DAY_MS,
+            "Age at which a segment is deleted; -1 is never.",
+            minimum=-1,
+            broker_setting="log.retention.ms",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.FOLLOW_ALWAYS,
     ),
-    int_config(
-        "segment.bytes",
-        1 << 30,
-        "Size at which a segment is closed and a new one begun.",
-        minimum=14,
-        broker_setting="log.segment.bytes",
+    TopicSetting(
+        int_config(
+            "segment.bytes",
+            1 << 30,
+            "Size at which a segment is closed and a new one begun.",
+            minimum=14,
+            broker_setting="log.segment.bytes",
+        ),
+        level=25,
     ),
-    int_config(
-        "segment.index.bytes",
-        10 << 20,
-        "Largest size of a segment's index. A full index closes the segment.",
-        minimum=4,
-        broker_setting="log.index.size.max.bytes",
+    TopicSetting(
+        int_config(
+            "segment.index.bytes",
+            10 << 20,
+            "Largest size of a segment's index. A full index closes the segment.",
+            minimum=4,
+            broker_setting="log.index.size.max.bytes",
+        ),
+        level=25,
     ),
-    long_config(
-        "segment.jitter.ms",
-        0,
-        "Largest random reduction of segment.ms, so that not all segments close at the same time.",
-        minimum=0,
-        broker_setting="log.roll.jitter.ms",
+    TopicSetting(
+        long_config(
+            "segment.jitter.ms",
+            0,
+            "Largest random reduction of segment.ms, so that not all segments close at the same "
+            "time.",
+            minimum=0,
+            broker_setting="log.roll.jitter.ms",
+        ),
+        level=25,
     ),
-    long_config(
-        "segment.ms",
-        7 * _DAY_MS,
-        "Age at which a segment is closed even if it is not full.",
-        minimum=1,
-        broker_setting="log.roll.ms",
+    TopicSetting(
+        long_config(
+            "segment.ms",
+            7 * _DAY_MS,
+            "Age at which a segment is closed even if it is not full.",
+            minimum=1,
+            broker_setting="log.roll.ms",
+        ),
+        level=25,
     ),
-    boolean_config(
-        BACKUP_ENABLE,
-        "Back the topic up, if the cluster has an archive.",
-        default="true",
-        broker_setting="ottla.log.backup.enable",
+    TopicSetting(
+        boolean_config(
+            BACKUP_ENABLE,
+            "Back the topic up, if the cluster has an archive.",
+            default="true",
+            broker_setting="ottla.log.backup.enable",
+        ),
+        level=27,
+        mirror=OnMirror.LOCAL,
     ),
-    boolean_config(
-        DELETION_PROTECTION, "Refuse to delete the topic, or its records by DeleteRecords."
+    TopicSetting(
+        boolean_config(
+            DELETION_PROTECTION, "Refuse to delete the topic, or its records by DeleteRecords."
+        ),
+        level=27,
+        mirror=OnMirror.COPY_ONCE,
     ),
-    boolean_config(
-        "unclean.leader.election.enable",
-        "If no in-sync replica is left, elect another one. Acknowledged records can then be lost.",
-        broker_setting="unclean.leader.election.enable",
+    TopicSetting(
+        boolean_config(
+            "unclean.leader.election.enable",
+            "If no in-sync replica is left, elect another one. Acknowledged records can then be "
+            "lost.",
+            broker_setting="unclean.leader.election.enable",
+        ),
+        level=25,
+        restore=OnRestore.KEEP_OLD_DEFAULT,
+        mirror=OnMirror.LOCAL,
     ),
 )
 
-TOPIC_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config for config in _ALL}
+TOPIC_SETTINGS: Final[Mapping[str, TopicSetting]] = {one.spec.name: one for one in _ALL}
+TOPIC_CONFIGS: Final[Mapping[str, ConfigSpec]] = {one.spec.name: one.spec for one in _ALL}
 
 
 def topic_config_fault(name: str, value: str) -> str | None:
@@ -414,11 +619,15 @@ _LOCAL_PREFIXES: Final = (
     "remote.",
     "unclean.",
 )
+"""Only for names that are not declared here: a mirror's source may have more settings."""
 
 
 def is_followed(setting: str) -> bool:
     """Whether a mirror link owns the setting. Each cluster chooses how it protects its replicas."""
-    return not setting.startswith(_LOCAL_PREFIXES)
+    declared = TOPIC_SETTINGS.get(setting)
+    if declared is None:
+        return not setting.startswith(_LOCAL_PREFIXES)
+    return declared.mirror not in (OnMirror.COPY_ONCE, OnMirror.LOCAL)
 
 
 def topic_change_fault(before: Mapping[str, str], after: Mapping[str, str]) -> str | None:
@@ -461,7 +670,7 @@ def topic_defaults(broker_settings: Mapping[str, str]) -> dict[str, str]:
     """The defaults of topics that a broker's settings define, by the topics' names for them."""
     return {
         config.name: broker_settings[config.broker_setting]
-        for config in _ALL
+        for config in TOPIC_CONFIGS.values()
         if config.broker_setting is not None and config.broker_setting in broker_settings
     }
 

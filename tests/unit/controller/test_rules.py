@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from controller.generated import metadata_pb2 as pb
-from controller.rules import LEVEL_MAX, RULES_FEATURE, newer_settings_fault, rules_of
+from controller.rules import LEVEL_FIRST, LEVEL_MAX, RULES_FEATURE, newer_settings_fault, rules_of
 from controller.state import BROKER, TOPIC
 from ottla.core.broker_configs import DEFAULT_ONLY_BROKER_CONFIGS, RUN_TIME_BROKER_CONFIGS
 from ottla.core.config_spec import VALUE_CHARACTERS_MAX
 from ottla.core.errors import ErrorCode
-from ottla.core.topic_configs import TOPIC_CONFIGS
+from ottla.core.topic_configs import TOPIC_CONFIGS, TOPIC_SETTINGS
 from tests.support.controller.cluster_states import Cluster
 
 THROTTLED = "leader.replication.throttled.replicas"
@@ -113,7 +113,11 @@ def test_a_setting_that_the_last_release_lacks_needs_a_later_level(kind, specs) 
     new = specs.keys() - set(released) - DEFAULT_ONLY_BROKER_CONFIGS.keys()
     assert new
     ungated = [name for name in new if not newer_settings_fault(state, kind, {name: "1"})]
-    assert not ungated, "add these settings to the latest level in controller/rules.py"
+    assert not ungated, "give these settings the latest level (docs/internals/contributing.md)"
+
+
+def test_a_topic_setting_declares_a_level_that_this_release_supports() -> None:
+    assert {one.level for one in TOPIC_SETTINGS.values()} <= set(range(LEVEL_FIRST, LEVEL_MAX + 1))
 
 
 def set_on_topic(cluster: Cluster, values: dict[str, str]) -> int:
