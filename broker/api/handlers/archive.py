@@ -17,7 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, assert_never
 
-from broker.api.handlers.calls import arguments_of, check_right, respond
+from broker.api.handlers.calls import arguments_of, check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.visible_topics import VisibleTopics
 from controller.archive_commands import check_level, not_finished
@@ -32,9 +32,6 @@ from ottla.core.backup import (
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.slicing import Work, paced
-from ottla.protocol.messages.incremental_alter_configs_response import (
-    IncrementalAlterConfigsResponse,
-)
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
@@ -47,20 +44,17 @@ _READS: Final = (Action.STATUS, Action.PROGRESS, Action.LIST)
 _CREATE: Final = Access(Operation.CREATE, ResourceType.TOPIC, or_cluster=Operation.CREATE)
 
 
+@json_call
 async def call_archive(
     services: BrokerServices, session: Session, resource: AlterConfigsResource, validate_only: bool
-) -> IncrementalAlterConfigsResponse:
+) -> object:
     """KAFKA_STORAGE_ERROR if the store fails, or has a damaged object."""
-
-    async def call() -> object:
-        try:
-            return await _call(services, session, resource, validate_only)
-        except OttlaError as error:
-            if remedy := getattr(error, "remedy", None):
-                raise OttlaError(f"{error}; {remedy}") from error
-            raise
-
-    return await respond(resource, call())
+    try:
+        return await _call(services, session, resource, validate_only)
+    except OttlaError as error:
+        if remedy := getattr(error, "remedy", None):
+            raise OttlaError(f"{error}; {remedy}") from error
+        raise
 
 
 async def _call(

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Awaitable
-from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from broker.api.security.access import Access, ResourceType
 from broker.api.security.permissions import REFUSAL_CODES, Permission
@@ -28,9 +28,29 @@ if TYPE_CHECKING:
     from ottla.protocol.messages.incremental_alter_configs_request import AlterConfigsResource
 
 T = TypeVar("T")
+_Call: TypeAlias = Callable[
+    ["BrokerServices", "Session", "AlterConfigsResource", bool], Coroutine[Any, Any, T]
+]
+"""The last argument is the request's `validate_only`."""
+CallHandler: TypeAlias = _Call[IncrementalAlterConfigsResponse]
 
 
-async def respond(
+def json_call(function: _Call[object]) -> CallHandler:
+    """Make a handler that responds with the function's result as JSON, or with its error."""
+
+    @wraps(function)
+    async def handle(
+        services: BrokerServices,
+        session: Session,
+        resource: AlterConfigsResource,
+        validate_only: bool,
+    ) -> IncrementalAlterConfigsResponse:
+        return await _respond(resource, function(services, session, resource, validate_only))
+
+    return handle
+
+
+async def _respond(
     resource: AlterConfigsResource, call: Awaitable[object]
 ) -> IncrementalAlterConfigsResponse:
     """The result of `call`, or its error."""

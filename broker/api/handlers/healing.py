@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
-from broker.api.handlers.calls import check_right
+from broker.api.handlers.calls import check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from controller.healing_policy import LEVEL
 from controller.rules import level_fault
@@ -20,14 +20,18 @@ from ottla.core.healing import HealingStatus
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.api.security.session import Session
+    from ottla.protocol.messages.incremental_alter_configs_request import AlterConfigsResource
 
 DESCRIBE_MS_MAX: Final = 10_000
 
 
-async def healing_status(services: BrokerServices, session: Session, resource_name: str) -> object:
+@json_call
+async def healing_status(
+    services: BrokerServices, session: Session, resource: AlterConfigsResource, validate_only: bool
+) -> object:
     """Return a `HealingStatus`, or its fields."""
     check_right(services, session, Access(Operation.DESCRIBE, ResourceType.CLUSTER), CLUSTER_NAME)
-    if (action := resource_name.removeprefix(HEALING)) != "status":
+    if (action := resource.resource_name.removeprefix(HEALING)) != "status":
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"healing has no action '{shown(action)}'")
     if (fault := level_fault(services.metadata.state, LEVEL, "healing needs")) is not None:
         return HealingStatus(waiting=(fault,))

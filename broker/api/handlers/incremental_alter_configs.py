@@ -1,15 +1,15 @@
 """IncrementalAlterConfigs (key 44), versions 0–1: set or remove single settings, and change lists
 (KIP-339).
 
-Reserved names of brokers call the archive (archive.py), the scrubber (scrub.py) or the mirrors
-(mirror.py), or change a user (accounts.py).
+A request for one broker with a reserved name is a call of Ottla's own (`_CALLS`, calls.py).
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
 
 from broker.api.configs.changes import Outcome, alter, rows
 from broker.api.configs.group_bounds import GroupBounds
@@ -33,55 +33,29 @@ from ottla.protocol.messages.incremental_alter_configs_response import (
 )
 
 if TYPE_CHECKING:
+    from broker.api.handlers.calls import CallHandler
     from broker.api.handlers.services import BrokerServices
+
+_CALLS: Final = {
+    ARCHIVE: ("archive", "call_archive"),
+    CLOCK: ("clock", "confirm_clock"),
+    HEALING: ("healing", "healing_status"),
+    MIRROR: ("mirror", "call_mirror"),
+    MOVES: ("moves", "call_mover"),
+    SCRUB: ("scrub", "call_scrubber"),
+    USERS: ("accounts", "alter_account"),
+}
+"""By the prefix of the name: a module of this package, and its `CallHandler`. The first call
+imports the module, so that a broker starts faster."""
 
 
 async def handle(
     services: BrokerServices, context: RequestContext, request: IncrementalAlterConfigsRequest
 ) -> IncrementalAlterConfigsResponse:
-    if len(request.resources) == 1 and _is_reserved(request.resources[0], ARCHIVE):
-        from broker.api.handlers.archive import call_archive
-
-        only = request.resources[0]
-        return await call_archive(services, context.session, only, request.validate_only)
-    if len(request.resources) == 1 and _is_reserved(request.resources[0], USERS):
-        from broker.api.handlers.accounts import alter_account
-
-        only = request.resources[0]
-        return await alter_account(services, context.session, only, request.validate_only)
-    if len(request.resources) == 1 and _is_reserved(request.resources[0], SCRUB):
-        from broker.api.handlers.scrub import call_scrubber
-
-        only = request.resources[0]
-        return await call_scrubber(services, context.session, only, request.validate_only)
-    if len(request.resources) == 1 and _is_reserved(request.resources[0], CLOCK):
-        from broker.api.handlers.calls import respond
-        from broker.api.handlers.clock import confirm_clock
-
-        only = request.resources[0]
-        call = confirm_clock(services, context.session, only.resource_name, request.validate_only)
-        return await respond(only, call)
-    if len(request.resources) == 1 and _is_reserved(request.resources[0], HEALING):
-        from broker.api.handlers.calls import respond
-        from broker.api.handlers.healing import healing_status
-
-        only = request.resources[0]
-        return await respond(only, healing_status(services, context.session, only.resource_name))
-    if len(request.resources) == 1 and _is_reserved(request.resources[0], MIRROR):
-        from broker.api.handlers.calls import respond
-        from broker.api.handlers.mirror import call_mirror
-
-        only = request.resources[0]
-        result = call_mirror(services, context.session, only, request.validate_only)
-        return await respond(only, result)
-    if len(request.resources) == 1 and _is_reserved(request.resources[0], MOVES):
-        from broker.api.handlers.calls import respond
-        from broker.api.handlers.moves import call_mover
-
-        only = request.resources[0]
-        return await respond(
-            only, call_mover(services, context.session, only, request.validate_only)
-        )
+    if len(request.resources) == 1:
+        (resource,) = request.resources
+        if (call := _call_handler(resource)) is not None:
+            return await call(services, context.session, resource, request.validate_only)
     outcomes = await alter(
         services.controller,
         GroupBounds(services.settings),
@@ -104,8 +78,16 @@ def fail(
     return IncrementalAlterConfigsResponse(responses=rows(outcomes, AlterConfigsResourceResponse))
 
 
-def _is_reserved(resource: AlterConfigsResource, prefix: str) -> bool:
-    return resource.resource_type == BROKER_TYPE and resource.resource_name.startswith(prefix)
+def _call_handler(resource: AlterConfigsResource) -> CallHandler | None:
+    """None: the resource has no reserved name."""
+    if resource.resource_type != BROKER_TYPE:
+        return None
+    for prefix, (module_name, function_name) in _CALLS.items():
+        if resource.resource_name.startswith(prefix):
+            module = import_module(f"broker.api.handlers.{module_name}")
+            handler: CallHandler = getattr(module, function_name)
+            return handler
+    return None
 
 
 def _changes(resource: AlterConfigsResource) -> Sequence[ConfigChange] | ProtocolError:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from broker.api.handlers.calls import arguments_of, check_right
+from broker.api.handlers.calls import arguments_of, check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.api.security.visible_topics import VisibleTopics
@@ -33,6 +33,7 @@ _FREQUENT: Final = ("list", "status", "verify-records")
 _SEE_GROUP: Final = Access(Operation.DESCRIBE, ResourceType.GROUP, or_cluster=Operation.ALTER)
 
 
+@json_call
 async def call_mirror(
     services: BrokerServices, session: Session, resource: AlterConfigsResource, is_trial: bool
 ) -> object:

@@ -13,7 +13,7 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.api.handlers.calls import arguments_of, check_right
+from broker.api.handlers.calls import arguments_of, check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.visible_topics import DESCRIBABLE, VisibleTopics
 from controller.broker_commands import check_unregistration
@@ -36,6 +36,7 @@ CALL_MS_MAX: Final = 25_000
 _READING: Final = (Action.STATUS, Action.HOLDINGS)
 
 
+@json_call
 async def call_mover(
     services: BrokerServices, session: Session, resource: AlterConfigsResource, is_trial: bool
 ) -> object:

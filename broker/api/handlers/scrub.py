@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from broker.api.handlers.calls import arguments_of, check_right, respond
+from broker.api.handlers.calls import arguments_of, check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.visible_topics import VisibleTopics
 from ottla.core.archive_names import SCRUB, SCRUB_ARGUMENTS
@@ -28,9 +28,6 @@ if TYPE_CHECKING:
     from broker.repair.service import RepairService
     from broker.repair.status import RangeStatus
     from ottla.protocol.messages.incremental_alter_configs_request import AlterConfigsResource
-    from ottla.protocol.messages.incremental_alter_configs_response import (
-        IncrementalAlterConfigsResponse,
-    )
     from storage.scrubbing.scrubber import DirectoryScrub
 
 RANGES_MAX: Final = 1_000
@@ -39,13 +36,8 @@ PROBLEMS_MAX: Final = 20
 REPAIR_MS_MAX: Final = 60_000
 
 
+@json_call
 async def call_scrubber(
-    services: BrokerServices, session: Session, resource: AlterConfigsResource, validate_only: bool
-) -> IncrementalAlterConfigsResponse:
-    return await respond(resource, _call(services, session, resource, validate_only))
-
-
-async def _call(
     services: BrokerServices, session: Session, resource: AlterConfigsResource, is_trial: bool
 ) -> ScrubStatus | list[DamagedRange] | None:
     action = resource.resource_name.removeprefix(SCRUB)

@@ -206,3 +206,15 @@ def test_a_topic_is_tiered_only_with_an_archive_and_without_compaction_by_defaul
     assert incremental(fake_broker, (TOPIC, "t", [tier, ("cleanup.policy", SET, "delete")])) == [
         ("t", 0)
     ]
+
+
+@pytest.mark.parametrize("prefix", incremental_alter_configs._CALLS)
+def test_each_reserved_name_of_a_broker_has_a_handler(prefix: str) -> None:
+    def handler_of(resource_type: int) -> object:
+        resource = incremental_alter_configs_request.AlterConfigsResource(
+            resource_type, prefix + "x"
+        )
+        return incremental_alter_configs._call_handler(resource)
+
+    assert callable(handler_of(BROKER))
+    assert handler_of(TOPIC) is None
