@@ -15,7 +15,6 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.positions import Position, check_offset, parse_partitions, parse_position
 
 RESET_PARTITIONS_MAX = 1_000
-_IDLE = ("Empty", "Dead")
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,13 +102,9 @@ class GroupView:
             )
         return chosen
 
-    @property
-    def is_idle(self) -> bool:
-        return self.group.state in _IDLE
-
     def set_offsets(self, offsets: dict[TopicPartition, int]) -> None:
         group, admin = self.group, self._user.admin
-        if not self.is_idle:
+        if not group.is_idle:
             raise Problem(
                 409,
                 f"group '{group.group_id}' has members; stop its consumers first",

@@ -20,6 +20,7 @@ from ottla.client.coordinator import GroupCoordinatorLink
 from ottla.client.errors import ClientError
 from ottla.client.group_admin import describe_at
 from ottla.client.leaders import TopicPartition
+from ottla.client.model import IDLE_GROUP_STATES
 from ottla.client.transactions import ActiveProducer, describe_producers, list_transactions
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.mirror import SourceClient
@@ -86,7 +87,7 @@ def _groups(cluster: Cluster, topics: Collection[str]) -> Iterator[SourceClient]
     faults: list[str] = []
     for connection, listed in list_groups(cluster, faults):
         for one in listed:
-            if one.group_state in ("Empty", "Dead"):
+            if one.group_state in IDLE_GROUP_STATES:
                 continue
             try:
                 group = describe_at(_KnownCoordinator(cluster, one.group_id, connection))

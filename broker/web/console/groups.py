@@ -104,7 +104,7 @@ def show_reset(request: PageRequest) -> View:
     request.user.require(Operation.READ, _GROUP, _group_id(request))
     view = GroupView(request.user, _group_id(request))
     topics = [*dict.fromkeys(row.topic for row in view.rows)]
-    values: dict[str, Any] = {"group": view.group, "topics": topics, "is_idle": view.is_idle}
+    values: dict[str, Any] = {"group": view.group, "topics": topics}
     values["plan"] = None
     if to := request.query.get("to", "").strip():
         try:

@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from ottla.client.model import GroupDescription
 
 GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Id of the group.")]
-_IDLE = ("Empty", "Dead")
 _PARTITIONS_MAX = 1_000_000
 
 
@@ -259,7 +258,7 @@ def offsets_of(
 
 def in_use(group: GroupDescription) -> str | None:
     """Why the group can be neither reset nor deleted, or None."""
-    if group.state in _IDLE:
+    if group.is_idle:
         return None
     return (
         f"group {group.group_id} is {group.state} with {len(group.members)} members; stop its "

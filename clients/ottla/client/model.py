@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Literal
+from typing import Final, Literal
 
 from ottla.core.identifiers import Uuid
+
+IDLE_GROUP_STATES: Final = ("Empty", "Dead")
+"""The states of a group that has no members."""
 
 
 class OffsetSpec(IntEnum):
@@ -179,6 +182,11 @@ class GroupDescription:
     members: tuple[GroupMember, ...]
     type: str = "classic"
     """classic, consumer, share or streams"""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the group has no members. Only then can it be reset or deleted."""
+        return self.state in IDLE_GROUP_STATES
 
 
 @dataclass(frozen=True, slots=True)
