@@ -182,7 +182,9 @@ async def _read(partition: Partition, offset: int) -> SchemasResponse:
 
 def _decode(found: LogSlice, offset: int, aborted: Sequence[AbortedTransaction]) -> SchemasResponse:
     """Blocks on the disk."""
-    response, data, size_bytes = SchemasResponse(), found.read(), 0
+    data = found.read()
+    response = SchemasResponse()
+    size_bytes = 0
     for position, header in iter_headers(data):
         response.next_offset = header.next_offset
         if header.is_control or any(

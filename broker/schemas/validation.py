@@ -72,7 +72,8 @@ class SchemaValidator:
             matched = run and run.match(batch, HEADER_SIZE)
             if not matched or matched.end() != len(batch):
                 return False
-            if not self._known((topic, rule.part, rule.strategy, int.from_bytes(matched[1]))):
+            schema_id = int.from_bytes(matched[1])
+            if not self._known((topic, rule.part, rule.strategy, schema_id)):
                 return False
         return True
 

@@ -20,25 +20,31 @@ _SHORT_VARINT: Final = rb"[\x80-\xff]?+[\0-\x7f]"
 _NULL: Final = rb"\x01"
 _FRAME_BYTES: Final = 5
 _HEADERS_MAX: Final = 4
+_ONE_BYTE_LENGTHS: Final = 64
+"""A zig-zag varint of one byte encodes the lengths below this."""
+_VARINT_CONTINUES: Final = 0x80
+_RECORDS_PER_MICROSECOND: Final = 3
 WINDOW_BYTES: Final = 32 << 10
 """How much one match reads. It takes under a millisecond, also with the smallest records."""
 
 
 def _short(first: int = 0) -> bytes:
     """Branches for the fields from `first` to 63 bytes."""
-    return b"|".join(rb"\x%02x.{%d}" % (2 * length, length) for length in range(first, 64))
+    return b"|".join(
+        rb"\x%02x.{%d}" % (2 * length, length) for length in range(first, _ONE_BYTE_LENGTHS)
+    )
 
 
 def _long() -> bytes:
     """Branches for the fields from 64 to 4,095 bytes. A loop is fast enough for longer ones."""
-    return b"|".join(
-        rb"\x%02x(?:%s)"
-        % (
-            0x80 + 2 * low,
-            b"|".join(rb"\x%02x.{%d}" % (high, 64 * high + low) for high in range(1, 64)),
+    branches = []
+    for low in range(_ONE_BYTE_LENGTHS):
+        first_byte = _VARINT_CONTINUES + 2 * low
+        by_second_byte = b"|".join(
+            rb"\x%02x.{%d}" % (high, _ONE_BYTE_LENGTHS * high + low) for high in range(1, 64)
         )
-        for low in range(64)
-    )
+        branches.append(rb"\x%02x(?:%s)" % (first_byte, by_second_byte))
+    return b"|".join(branches)
 
 
 def compile_run(part: str) -> re.Pattern[bytes]:
@@ -77,6 +83,7 @@ def read_runs(
             return None
         found.add(int.from_bytes(matched[1]))
         end = matched.end()
-        step(1 + (end - at) * count // size // 3)
+        estimated_records = (end - at) * count // size
+        step(1 + estimated_records // _RECORDS_PER_MICROSECOND)
         at = end
     return found

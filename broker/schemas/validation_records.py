@@ -17,6 +17,8 @@ from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, Framed, unframe
 
 SCHEMAS_MAX: Final = 1_000
 """How many different schemas the keys, or the values, of one batch may name."""
+_ID_FRAME_BYTES: Final = 5
+"""The magic byte 0, and an id."""
 _FRAME_BYTES_MAX: Final = 17
 _RECORDS_PER_STEP: Final = 128
 _HEADERS_BYTES_MAX: Final = 4_096
@@ -45,7 +47,14 @@ def named_schemas(data: Buffer, count: int, part: str, step: Step) -> set[Named]
 
 
 def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Named] | None:
-    """Several times as fast as `frames`. None: an id is not at the start, or is a GUID."""
+    """Several times as fast as `frames`. None: an id is not at the start, or is a GUID.
+
+    The loop runs for each record, so it decodes short zig-zag varints without a call:
+
+        0x01                        null
+        byte < 0x80                 byte >> 1
+        byte, then second < 0x80    (second << 6) + (byte >> 1) - 64; the 64 is the top bit of byte
+    """
     found: set[Named] = set()
     last = None
     end = 0
@@ -74,8 +83,8 @@ def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Name
                 at = at + 2 if data[at + 1] < 0x80 else read_varint(data, at)[1]
             byte = data[at]
             if byte == 1:
-                key_at = at = at + 1
-                key_length = -1
+                at += 1
+                key_at, key_length = at, -1
             elif byte < 0x80 and not byte & 1:
                 key_at, key_length = at + 1, byte >> 1
                 at = key_at + key_length
@@ -90,19 +99,20 @@ def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Name
             else:
                 length, at = read_varint(data, at)
                 after = at + length if length > 0 else at
-            if after + 1 != end or data[after]:
+            if after + 1 != end or data[after]:  # the record has headers
                 if not 0 < end - after <= _HEADERS_BYTES_MAX:
                     return None
                 if b"_schema_id" in bytes(data[after:end]):
                     return None
             if is_key:
                 at, length = key_at, key_length
-            if length >= 5:
+            if length >= _ID_FRAME_BYTES:
                 if (frame := _unpack_frame(data, at)) != last:
-                    if frame[0] or len(found) == SCHEMAS_MAX:
+                    magic, schema_id = frame
+                    if magic != 0 or len(found) == SCHEMAS_MAX:
                         return None
                     last = frame
-                    found.add(frame[1])
+                    found.add(schema_id)
             elif length >= 0:
                 return None
     return found if end == len(data) else None
@@ -117,7 +127,9 @@ def frames(
     """
     is_key = part == "key"
     name = KEY_HEADER if is_key else VALUE_HEADER
-    wanted, view, at = memoryview(name.encode()), memoryview(data), 0
+    wanted = memoryview(name.encode())
+    view = memoryview(data)
+    at = 0
     kept = None if is_whole else _FRAME_BYTES_MAX
     for index in range(count):
         step(4)
@@ -125,7 +137,8 @@ def frames(
         try:
             length, at = read_varint(view, at)
             end = at + length
-            at = read_varint(view, read_varint(view, at + 1)[1])[1]
+            _timestamp_delta, at = read_varint(view, at + 1)  # after the attributes
+            _offset_delta, at = read_varint(view, at)
             key, at = _field(view, at)
             value, at = _field(view, at)
             headers, at = read_varint(view, at)

@@ -38,6 +38,7 @@ BATCH_SECONDS_MAX: Final = 20
 """Less than the time that clients wait for a response. A turn that lasts so long is ended."""
 TURN_SECONDS: Final = 2.0
 """After this time, the process finishes its record and lets other batches go first."""
+_WARNING_INTERVAL_SECONDS: Final = 60
 _UNFINISHED_MAX: Final = 1_000
 ERRORS_MAX: Final = 1_000
 """How many refused records the response names for one batch."""
@@ -116,9 +117,9 @@ class Worker:
             cause = f"its process failed: {error if status is None else f'exit code {status}'}"
             if status == -signal.SIGALRM:
                 cause = f"the check took over {BATCH_SECONDS_MAX} s"
-            turn = _Turn(0, [], first, cause)
+            turn = _Turn(refused=0, faults=[], next_index=first, obstacle=cause)
         if turn.obstacle and time.monotonic() >= self._next_warning:  # some clients drop reasons
-            self._next_warning = time.monotonic() + 60
+            self._next_warning = time.monotonic() + _WARNING_INTERVAL_SECONDS
             logger.warning("the full check of a batch did not finish: %r", turn.obstacle)
         if turn.next_index:
             self._unfinished[_digest(job)] = turn.next_index
@@ -132,7 +133,8 @@ class Worker:
             self._process = ChildProcess(python_command(_START))
         if self._characters > _KEPT_CHARACTERS_MAX:
             self._numbers, self._characters = {}, 0
-        kept, new, numbers = len(self._numbers), [], []
+        kept = len(self._numbers)
+        new, numbers = [], []
         for named, (content, references) in job.schemas.items():
             resolved = (content.kind, content.text, tuple(references.items()))
             if resolved not in self._numbers:
@@ -177,12 +179,13 @@ def serve() -> None:
         request = json.loads(line)
         packed = sys.stdin.buffer.read(request["records"])
         signal.alarm(request["seconds"])
-        parsed[request["kept"] :] = [cache(partial(_parsed, *one)) for one in request["new"]]
+        del parsed[request["kept"] :]
+        parsed += [cache(partial(_parsed, *one)) for one in request["new"]]
         schemas = {named: parsed[number] for named, number in request["schemas"]}
         try:
             turn = _faults(request, packed, schemas)
         except DecodeError as error:
-            turn = _Turn(1, [(0, f"the batch is damaged: {error}")])
+            turn = _Turn(refused=1, faults=[(0, f"the batch is damaged: {error}")])
         signal.alarm(0)
         responses.write(json.dumps(turn).encode() + b"\n")
         responses.flush()
@@ -202,35 +205,45 @@ def _faults(
 ) -> _Turn:
     part = request["part"]
     data = decompress(packed, Compression(request["codec"]), request["bytes_max"])
-    count, faults = 0, list[tuple[int, str]]()
+    refused = 0
+    faults: list[tuple[int, str]] = []
     deadline = None
     for index, framed in frames(data, request["record_count"], part, lambda _: None, is_whole=True):
         if index < request["first"]:
             continue
         if deadline and time.monotonic() >= deadline:
-            return _Turn(count, faults, None if count else index)
+            return _interrupted(refused, faults, index)
         if framed is None or framed.schema not in schemas:  # the node has checked the ids
             raise DecodeError(f"record {index} does not fit its length")
         fault = None
         try:
-            if isinstance(schema := schemas[framed.schema](), InvalidSchema):
+            schema = schemas[framed.schema]()
+            if isinstance(schema, InvalidSchema):
                 fault = f"the {part} names schema {framed.schema}, which cannot be parsed: {schema}"
             else:
                 schema.validate(framed.payload)
         except Undecided as error:
-            return _Turn(
-                count, faults, None if count else index, f"schema {framed.schema}: {error}"
-            )
+            return _interrupted(refused, faults, index, f"schema {framed.schema}: {error}")
         except InvalidValue as error:
             fault = f"the {part} does not fit schema {framed.schema}: {error}"
-        if deadline is None or (fault and not count):
+        is_first_fault = fault is not None and refused == 0
+        if deadline is None or is_first_fault:
             # One fault decides the batch. The search for more ends well before the alarm.
             signal.alarm(request["seconds"])
             seconds = request["seconds"] / 2 if fault else request["turn_seconds"]
             deadline = time.monotonic() + seconds
         if fault is None:
             continue
-        count += 1
-        if count <= ERRORS_MAX:
+        refused += 1
+        if refused <= ERRORS_MAX:
             faults.append((index, fault[:_FAULT_CHARACTERS_MAX]))
-    return _Turn(count, faults)
+    return _Turn(refused, faults)
+
+
+def _interrupted(
+    refused: int, faults: list[tuple[int, str]], index: int, obstacle: str = ""
+) -> _Turn:
+    """A turn that ends before the record `index`."""
+    if refused:  # one fault decides the batch, so the other records need no check
+        return _Turn(refused, faults, obstacle=obstacle)
+    return _Turn(refused, faults, next_index=index, obstacle=obstacle)
