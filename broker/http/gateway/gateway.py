@@ -11,7 +11,7 @@ import math
 import time
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.api.network.listener import Server
 from broker.common.certificates import Renewed
@@ -58,6 +58,11 @@ class QuotaExceeded(Exception):
         self.seconds = math.ceil(seconds)
 
 
+class _Schemas(NamedTuple):
+    store: SchemaStore
+    follower: SchemaFollower
+
+
 class Gateway:
     """Calls between brokers for HTTP users.
 
@@ -82,8 +87,8 @@ class Gateway:
         """Until when a principal may not send an API to a broker, in monotonic seconds."""
         self.on_session: Callable[[ConsoleSession], ConsoleSession] | None = None
         """Serves `share_session` of other brokers."""
-        self._schemas: tuple[SchemaStore, SchemaFollower] | None = None
-        services.schemas = lambda: self._load_schemas()[1]
+        self._schemas: _Schemas | None = None
+        services.schemas = lambda: self._load_schemas().follower
 
     def add_to_server(self, internal: GrpcServer) -> None:
         cluster_id = self.broker.services.cluster_id
@@ -97,11 +102,11 @@ class Gateway:
     def close(self) -> None:
         self._links.close()
         if self._schemas is not None:
-            self._schemas[1].close()
+            self._schemas.follower.close()
 
     @property
     def schemas(self) -> SchemaStore:
-        return self._load_schemas()[0]
+        return self._load_schemas().store
 
     @property
     def server(self) -> Server:
@@ -151,7 +156,7 @@ class Gateway:
         request = GatewayRequest(session=session)
         return ConsoleSession.FromString(await self._call(broker_id, request))
 
-    def _load_schemas(self) -> tuple[SchemaStore, SchemaFollower]:
+    def _load_schemas(self) -> _Schemas:
         if self._schemas is None:
             from broker.schemas.follower import SchemaFollower
             from broker.schemas.store import SchemaStore
@@ -170,7 +175,7 @@ class Gateway:
                 call=self._call_schemas,
                 reserved=services.topic_creation.reserved,
             )
-            self._schemas = store, SchemaFollower(store)
+            self._schemas = _Schemas(store, SchemaFollower(store))
         return self._schemas
 
     async def _call_schemas(self, broker_id: int, request: SchemasRequest) -> SchemasResponse:

@@ -58,7 +58,10 @@ async def pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
     broker.remote_ends.page_is_made()
     made.has_more_lags = len(lags) > LAGS_MAX
     for pair, lag in islice(lags.items(), LAGS_MAX):
-        made.lags.add(group_id=pair[0], topic=pair[1], lag=lag, unknown_partitions=unknown[pair])
+        group_id, topic_name = pair
+        made.lags.add(
+            group_id=group_id, topic=topic_name, lag=lag, unknown_partitions=unknown[pair]
+        )
         pause()
     await _add_disks(broker, made)
     return made

@@ -129,4 +129,5 @@ def dead_letter_families(writer: DeadLetterWriter) -> Iterator[Family]:
 
 
 def _labels(pair: tuple[str, str]) -> str:
-    return label_text(("group", pair[0]), ("topic", pair[1]))
+    group_id, topic = pair
+    return label_text(("group", group_id), ("topic", topic))

@@ -54,8 +54,10 @@ class LazySite:
                 self._opened = gateway, listener, Sessions(gateway)
 
     def tls(self) -> ssl.SSLContext | None:
-        context = None if self._opened is None else self._opened[1].ssl_context
-        return None if context is None else context()
+        if self._opened is None:
+            return None
+        _, listener, _ = self._opened
+        return None if listener.ssl_context is None else listener.ssl_context()
 
     def serves(self, path: str) -> bool:
         path = without_base(path, self._base)

@@ -218,7 +218,7 @@ class Provider:
                         raise OSError("the response is too large or too slow")
         except OSError as error:
             reason = error.reason if isinstance(error, urllib.error.URLError) else error
-            hint = "; set http.oidc.ca.location" * ("CERTIFICATE_VERIFY" in str(reason))
+            hint = "; set http.oidc.ca.location" if "CERTIFICATE_VERIFY" in str(reason) else ""
             raise CannotCheck(f"cannot read {url}: {reason}{hint}") from None
         except (HTTPException, ValueError) as error:  # its text may contain a header
             raise CannotCheck(f"cannot read {url}: {type(error).__name__}") from None

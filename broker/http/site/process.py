@@ -83,12 +83,13 @@ class WebProcess:
         try:
             await send(0, request)
             while (received := await inbox.get()) is not None:
-                if isinstance(call := received[1], Respond):
+                call_id, call = received
+                if isinstance(call, Respond):
                     is_complete = not call.has_more
                     await respond(call)
                     if is_complete:
                         return
-                task = asyncio.create_task(reply(*received))
+                task = asyncio.create_task(reply(call_id, call))
                 tasks.add(task)
                 task.add_done_callback(tasks.discard)
             raise Problem(503, "the web process has ended; try again, or read the node's log")
@@ -141,7 +142,7 @@ class WebProcess:
     async def _exchange_frames(self, connected: socket.socket) -> None:
         reader, writer = await asyncio.open_unix_connection(sock=connected)
         try:
-            writer.write(frame_of(0, 0, self._settings))
+            writer.write(frame_of(request_id=0, call_id=0, message=self._settings))
             assert self._started is not None
             self._started.set_result(writer)
             self._silent_seconds_max = START_SECONDS_MAX

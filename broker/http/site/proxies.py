@@ -23,7 +23,7 @@ _FOR: Final = "x-forwarded-for"
 _PROTO: Final = "x-forwarded-proto"
 _HOST: Final = "x-forwarded-host"
 _SIGNS: Final = (_FOR, _PROTO, _HOST, "forwarded", "x-real-ip")
-_WITH_PORT: Final = re.compile(r"\[([^\]]+)\](?::\d+)?|([\d.]+):\d+")
+_WITH_PORT: Final = re.compile(r"\[(?P<ipv6>[^\]]+)\](?::\d+)?|(?P<ipv4>[\d.]+):\d+")
 _AUTHORITY: Final = re.compile(r"(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?", re.ASCII)
 
 
@@ -90,9 +90,11 @@ def _values(headers: Headers, name: str) -> list[str]:
 
 def _address(text: str) -> str:
     """Some proxies add the port."""
-    with_port = _WITH_PORT.fullmatch(text)
+    host = text
+    if with_port := _WITH_PORT.fullmatch(text):
+        host = with_port["ipv6"] or with_port["ipv4"]
     try:
-        return str(_parsed(with_port[1] or with_port[2] if with_port else text))
+        return str(_parsed(host))
     except ValueError:
         raise Problem(400, f"X-Forwarded-For has '{text}', which is no IP address") from None
 

@@ -34,15 +34,23 @@ def only_reads(frame: bytes) -> bool:
     is_call = key == ApiKey.INCREMENTAL_ALTER_CONFIGS and MIRROR.encode() in frame
     if key != ApiKey.METADATA and not is_call:
         return key in _READING_APIS
-    position = _CLIENT_ID_POSITION + 2
-    position += max(0, int.from_bytes(frame[_CLIENT_ID_POSITION:position], signed=True))
-    position += request_header_version(key, version) >= 2  # no tagged fields
+    position = _body_position(frame, key, version)
     if is_call:
         calls = IncrementalAlterConfigsRequest.decode(frame, version, position)
         names = [one.resource_name for one in calls.resources]
         return calls.validate_only and names in ([f"{MIRROR}list"], [f"{MIRROR}status"])
     request = MetadataRequest.decode(frame, version, position)
     return not (request.topics and request.allow_auto_topic_creation)
+
+
+def _body_position(frame: bytes, key: int, version: int) -> int:
+    """Where the header ends, if it has no tagged fields."""
+    client_id_start = _CLIENT_ID_POSITION + 2
+    client_id_length = int.from_bytes(frame[_CLIENT_ID_POSITION:client_id_start], signed=True)
+    position = client_id_start + max(0, client_id_length)  # null has the length -1
+    if request_header_version(key, version) >= 2:
+        position += 1  # the number of tagged fields
+    return position
 
 
 def refusal() -> Problem:

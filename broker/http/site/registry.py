@@ -58,11 +58,13 @@ class RegistryRelay:
                     body = await self._plain_response(request) if is_plain else None
         accept = request.headers.get("accept", "")
         if body is not None:
-            await respond(Respond(200, {"content-type": look_ups.media_type(accept)}, body, False))
+            headers = {"content-type": look_ups.media_type(accept)}
+            await respond(Respond(200, headers, body, has_more=False))
             return
         basis = (request.schemas_end, request.metadata_offset)
         if basis != self._basis or self._kept_bytes > KEPT_BYTES_MAX:
-            self._basis, self._kept, self._kept_bytes = basis, {}, 0
+            self._basis = basis
+            self._kept, self._kept_bytes = {}, 0
         kept = self._kept
         user = (request.principal, request.groups, request.host)
         key = (user, request.method, request.path, request.query, accept, request.body)

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:  # the web process needs only `Sample`
     from broker.generated.gateway_pb2 import Pulse
+
+_NS_PER_MS: Final = 1e6
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,15 +50,19 @@ def sample_between(
         buckets.update(dict(enumerate(new.produce_buckets)))
         buckets.subtract(dict(enumerate(old.produce_buckets)))
     count = buckets.total()
+    mean_ms = p99_ms = None
+    if count:
+        mean_ms = growth("produce_total_ns") / count / _NS_PER_MS
+        p99_ms = _quantile_ns(buckets, rank=0.99 * count) / _NS_PER_MS
     return Sample(
-        taken_seconds,
-        growth("records_in") / seconds,
-        growth("records_out") / seconds,
-        growth("bytes_in") / seconds,
-        growth("bytes_out") / seconds,
-        growth("produce_total_ns") / count / 1e6 if count else None,
-        _quantile_ns(buckets, 0.99 * count) / 1e6 if count else None,
-        lag,
+        taken_seconds=taken_seconds,
+        records_in=growth("records_in") / seconds,
+        records_out=growth("records_out") / seconds,
+        bytes_in=growth("bytes_in") / seconds,
+        bytes_out=growth("bytes_out") / seconds,
+        mean_ms=mean_ms,
+        p99_ms=p99_ms,
+        lag=lag,
     )
 
 
@@ -64,6 +70,7 @@ def _quantile_ns(buckets: Mapping[int, int], rank: float) -> float:
     """Bucket n has the durations from 2^(n-1) to 2^n. They are taken as spread evenly in it."""
     for bits, count in sorted(buckets.items()):
         if count and rank <= count:
-            return 2.0 ** (bits - 1) * (1 + rank / count)
+            lower_ns = 2.0 ** (bits - 1)
+            return lower_ns * (1 + rank / count)
         rank -= count
     return 0.0

@@ -181,7 +181,8 @@ class WebSite:
         )
         if not self.exposure.has_certificate:
             raise Problem(403, f"this broker is reached only through its proxy; {advice}")
-        is_own_port = sender.authority.endswith(f":{request.scope['server'][1]}")
+        _, own_port = request.scope["server"]
+        is_own_port = sender.authority.endswith(f":{own_port}")
         if (
             exchange.is_api
             or request.method != "GET"
@@ -301,13 +302,14 @@ class _Exchange:
             result = await self._result(call)
         except QuotaExceeded as error:
             detail = f"you have exceeded your quota; try again in {error.seconds} s"
-            failure = Failure(429, detail, None, {"retry-after": str(error.seconds)})
+            failure = Failure(429, detail, code=None, headers={"retry-after": str(error.seconds)})
         except EXPECTED as error:
             problem = problem_of(error)
             failure = Failure(problem.status, problem.detail, problem.code, problem.headers)
         except Exception:
             logger.exception("%s for %r failed", type(call).__name__, self.path)
-            failure = Failure(500, "the request failed; the node's log has the cause", None, {})
+            detail = "the request failed; the node's log has the cause"
+            failure = Failure(500, detail, code=None, headers={})
         encoded = msgspec.Raw(msgspec.msgpack.encode(result))
         return Reply(self._services.metadata.applied_offset, encoded, failure)
 
@@ -387,8 +389,11 @@ class _Exchange:
     ) -> None:
         """With SameSite=strict, the browser would not send it on the way back from a provider."""
         cookie = f"{name}={value}; HttpOnly; Path={self._site.base}{CONSOLE}{path}; SameSite=lax"
-        cookie += "" if seconds is None else f"; Max-Age={seconds}"
-        self._new_cookies.append(cookie + "; Secure" * (self.sender.scheme == "https"))
+        if seconds is not None:
+            cookie += f"; Max-Age={seconds}"
+        if self.sender.scheme == "https":
+            cookie += "; Secure"
+        self._new_cookies.append(cookie)
 
     def _note_read(self) -> None:
         site, login = self._site, self.login

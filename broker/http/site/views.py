@@ -181,9 +181,14 @@ class UserView:
         controller_id = state.controller_id if self._gateway.broker.client.caught_up else None
         brokers = {}
         for broker_id, broker in sorted(state.brokers.items()):
-            status = "fenced" if broker.fenced else "up" if broker.active else "stopping"
-            if status == "up" and snapshot is not None and broker_id in snapshot.silent:
+            if broker.fenced:
+                status = "fenced"
+            elif not broker.active:
+                status = "stopping"
+            elif snapshot is not None and broker_id in snapshot.silent:
                 status = "silent"
+            else:
+                status = "up"
             brokers[broker_id] = BrokerRow(broker_id, self._address_of(broker), broker.rack, status)
         troubled = []
         # A finding names its first partitions, and those of users' topics matter most.
@@ -255,10 +260,12 @@ def _schema_records(response: SchemasResponse) -> messages.SchemaRecords:
 
 def _topic_row(topic: TopicMetadata) -> TopicRow:
     replicas = len(topic.partitions[0].target_replicas) if topic.partitions else 0
-    row = TopicRow(topic.name, topic.internal, len(topic.partitions), replicas, 0, 0)
+    row = TopicRow(topic.name, topic.internal, len(topic.partitions), replicas, offline=0, behind=0)
     for one in topic.partitions:
-        row.offline += one.leader_id is None
-        row.behind += len(one.isr) < len(one.original_replicas)
+        if one.leader_id is None:
+            row.offline += 1
+        if len(one.isr) < len(one.original_replicas):
+            row.behind += 1
     return row
 
 
