@@ -54,9 +54,10 @@ def names_on_loopback(settings: NodeSettings) -> list[str]:
     warnings = []
     for host, names in by_host.items():
         try:
-            found = sorted({str(one[4][0]) for one in socket.getaddrinfo(host, None)})
+            addresses = [address for *_, address in socket.getaddrinfo(host, None)]
         except (OSError, UnicodeError):
             continue  # binding reports it
+        found = sorted({str(ip) for ip, *_ in addresses})
         if all(map(is_loopback, found)):
             warnings.append(
                 f"{', '.join(dict.fromkeys(names))}: {host} leads to the loopback address "
@@ -104,8 +105,9 @@ def _own_voter(settings: NodeSettings) -> Iterator[str]:
     if not settings.identity.is_controller or own is None:
         return
     bound = settings.addresses.raft()
-    hosts = ip_address(own.host), ip_address(bound.host)
-    differs = None not in hosts and hosts[0] != hosts[1] and not is_wildcard(bound.host)
+    own_ip, bound_ip = ip_address(own.host), ip_address(bound.host)
+    are_ips = own_ip is not None and bound_ip is not None
+    differs = are_ips and own_ip != bound_ip and not is_wildcard(bound.host)
     if own.port != bound.port or differs:
         yield (
             f"controller.quorum.voters says that this node is at {own}, but raft.listener is "

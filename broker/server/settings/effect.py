@@ -28,7 +28,9 @@ _OF_NEW_TOPICS: Final = ("num.partitions", "default.replication.factor")
 
 def without_effect(settings: NodeSettings) -> list[str]:
     """One warning for each cause. Raises ConfigError if the listeners are invalid."""
-    identity, specs, found = settings.identity, declared(NodeSettings), values(settings)
+    identity = settings.identity
+    specs = declared(NodeSettings)
+    found = values(settings)
     listeners = settings.client_listeners() if identity.is_broker else []
     present = {**found, **_kinds_of(listeners)}
     causes: dict[str, list[str]] = defaultdict(list)

@@ -66,7 +66,9 @@ def exposure_of(settings: NodeSettings) -> Exposure:
         return Exposure(name, closed=closed, warnings=(f"no console and no HTTP API: {closed}",))
     if not is_loopback(http.host) and not web.published_on_loopback:
         if (has_tls or web.trusted_proxies) and (has_sign_on or _authenticates(listener)):
-            return Exposure(name, True, True, warnings=warnings, has_certificate=has_tls)
+            return Exposure(
+                name, needs_tls=True, needs_login=True, warnings=warnings, has_certificate=has_tls
+            )
         return Exposure(
             closed="beyond loopback, the console and the HTTP API need a client listener with TLS "
             "and authentication; add one, or bind http.listener to 127.0.0.1. A proxy in "

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from broker.common.settings.declared import values
 from broker.common.settings.loading import Loaded, with_values
@@ -13,14 +13,22 @@ from storage.runtime.memory import MIB, UNLIMITED, MemoryBudget, Use
 LIMIT_SETTING: Final = "ottla.memory.limit.bytes"
 BROKER_BYTES_MIN: Final = 256 * MIB
 
+
+class _Buffer(NamedTuple):
+    """The buffer that a setting bounds."""
+
+    use: Use
+    unit_bytes: int = 1
+    """Bytes for each unit of the setting's value."""
+
+
 _FITTED: Final = {
-    "queued.max.request.bytes": (Use.REQUESTS, 1),
-    "socket.request.max.bytes": (Use.REQUESTS, 1),
-    "log.cleaner.dedupe.buffer.size": (Use.KEY_MAP, 1),
-    "ottla.archive.cache.bytes": (Use.ARCHIVE_CACHE, 1),
-    "ottla.producer.state.max.entries": (Use.PRODUCER_STATE, 600),
+    "queued.max.request.bytes": _Buffer(Use.REQUESTS),
+    "socket.request.max.bytes": _Buffer(Use.REQUESTS),
+    "log.cleaner.dedupe.buffer.size": _Buffer(Use.KEY_MAP),
+    "ottla.archive.cache.bytes": _Buffer(Use.ARCHIVE_CACHE),
+    "ottla.producer.state.max.entries": _Buffer(Use.PRODUCER_STATE, unit_bytes=600),
 }
-"""The kind of buffer that each setting bounds, and the bytes for each unit of its value."""
 
 
 def fit_to_memory(
@@ -33,12 +41,13 @@ def fit_to_memory(
     if limit_bytes == UNLIMITED or not settings.identity.is_broker:
         return replace(loaded, settings=settings)
     budget, given = MemoryBudget(limit_bytes), values(settings)
-    fitting = {name: budget.count_for(*use) for name, use in _FITTED.items()}
+    fitting = {name: budget.count_for(one.use, one.unit_bytes) for name, one in _FITTED.items()}
     above = [name for name in fitting if given[name] > fitting[name]]
     lowered = {name: fitting[name] for name in above if name not in loaded.sources}
     kept = [name for name in above if name in loaded.sources]
     warnings = []
-    if (needed := sum(given[name] * _FITTED[name][1] for name in kept)) > limit_bytes // 2:
+    needed = sum(given[name] * _FITTED[name].unit_bytes for name in kept)
+    if needed > limit_bytes // 2:
         advice = ", ".join(f"{name} to {fitting[name]}" for name in kept)
         warnings.append(
             f"the settings allow buffers of {needed // MIB} MiB, too much for this node's "

@@ -18,6 +18,8 @@ from broker.server.settings.kafka.draft import Draft
 from broker.server.settings.kafka.listeners import Listeners
 from ottla.core.errors import ConfigError
 
+_USUAL_CONTROLLER_PORT: Final = 9093
+_PORT_MAX: Final = 65535
 _PORT_DISTANCE: Final = 500
 _LOOPBACK: Final = "127.0.0.1"
 _VOTERS: Final = "controller.quorum.voters"
@@ -140,7 +142,8 @@ def _lone_voter(
     """This node's address, if the source names no voters. ConfigError if there may be others."""
     controller, node_id = listeners.controller, draft.number("node.id", 1)
     used = {one.address.port for one in listeners.clients}
-    free = (port for port in range(9093, 65536) if not {port, port + _PORT_DISTANCE} & used)
+    ports = range(_USUAL_CONTROLLER_PORT, _PORT_MAX + 1)
+    free = (port for port in ports if used.isdisjoint({port, port + _PORT_DISTANCE}))
     port = controller.address.port if controller else next(free)
     own = Address(_LOOPBACK, port)
     factors = [
@@ -186,4 +189,4 @@ def _dialed(address: Address) -> Address:
 
 def _beside(address: Address) -> Address:
     above = address.port + _PORT_DISTANCE
-    return Address(address.host, above if above <= 65535 else address.port - _PORT_DISTANCE)
+    return Address(address.host, above if above <= _PORT_MAX else address.port - _PORT_DISTANCE)
