@@ -150,13 +150,7 @@ class Audit:
         self, session: Session, operation: Operation, resource: ResourceType, name: str
     ) -> None:
         """The console or the HTTP API refused a user before it sent a request."""
-        code = REFUSAL_CODES[resource]
-        where = (session.host, session.listener_name, _HTTP)
-        self._note(
-            Entry(
-                cut(session.principal), None, *where, operation.name, resource.name, cut(name), code
-            )
-        )
+        self._note(_http_entry(session, operation, resource, name, REFUSAL_CODES[resource]))
 
     def note_registry_change(
         self,
@@ -172,37 +166,34 @@ class Audit:
         `change` has a few short values, such as the version and the id, and never a schema.
         """
         shown = {key: cut(one) if isinstance(one, str) else one for key, one in change.items()}
-        where = (session.host, session.listener_name, _HTTP)
-        entry = Entry(
-            cut(session.principal), None, *where, operation.name, resource.name, cut(name), error
-        )
+        entry = _http_entry(session, operation, resource, name, error)
         self._note(dataclasses.replace(entry, change=shown) if is_change(error) else entry)
 
     def note_login(self, session: Session, api: str, mechanism: str | None = None) -> None:
         """A client authenticated. `api` is SASL_AUTHENTICATE, TLS or HTTP."""
         if self._has_logins:
-            entry = _repeated(session, api, None, None, None)
+            entry = _repeated(session, api)
             self._note(dataclasses.replace(entry, mechanism=mechanism or session.mechanism))
 
     def note_read_http(self, session: Session, path: str) -> None:
         """A user got a page of the console, or a resource of the HTTP API."""
         if self._has_http_reads:
-            self._note(_repeated(session, _HTTP, None, "PATH", cut(path)))
+            self._note(_repeated(session, _HTTP, resource_type="PATH", name=cut(path)))
 
     def note_refused_login(self, session: Session, api: ApiKey, reason: str) -> None:
         """A client did not authenticate. `api` is the request that was refused."""
         self._note(
             Entry(
-                cut(session.principal),
-                None if session.client_id is None else cut(session.client_id),
-                session.host,
-                session.listener_name,
-                api.name,
-                None,
-                None,
-                None,
-                ErrorCode.SASL_AUTHENTICATION_FAILED,
-                cut(reason),
+                principal=cut(session.principal),
+                client_id=None if session.client_id is None else cut(session.client_id),
+                host=session.host,
+                listener=session.listener_name,
+                api=api.name,
+                operation=None,
+                resource_type=None,
+                resource_name=None,
+                error=ErrorCode.SASL_AUTHENTICATION_FAILED,
+                reason=cut(reason),
             )
         )
 
@@ -477,15 +468,42 @@ def _entry(
     )
 
 
+def _http_entry(
+    session: Session, operation: Operation, resource: ResourceType, name: str, error: int
+) -> Entry:
+    return Entry(
+        principal=cut(session.principal),
+        client_id=None,
+        host=session.host,
+        listener=session.listener_name,
+        api=_HTTP,
+        operation=operation.name,
+        resource_type=resource.name,
+        resource_name=cut(name),
+        error=error,
+    )
+
+
 def _repeated(
-    session: Session, api: str, operation: str | None, resource_type: str | None, name: str | None
+    session: Session,
+    api: str,
+    operation: str | None = None,
+    resource_type: str | None = None,
+    name: str | None = None,
 ) -> Entry:
     """The entry of a login or a read. Clients repeat those."""
     is_named = session.client_id is not None and session.mechanism != _HTTP
     client_id = cut(session.client_id or "") if is_named else None
-    where = session.host, session.listener_name, api
     return Entry(
-        cut(session.principal), client_id, *where, operation, resource_type, name, series=()
+        principal=cut(session.principal),
+        client_id=client_id,
+        host=session.host,
+        listener=session.listener_name,
+        api=api,
+        operation=operation,
+        resource_type=resource_type,
+        resource_name=name,
+        series=(),
     )
 
 

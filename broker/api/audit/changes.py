@@ -111,7 +111,10 @@ def _by_resources(row: Change, request: Any, results: list[Any], error: int) -> 
     for index, (field, part) in enumerate(_parts(row, request)):
         # If the request repeats a name, the response has one result for it, or one for each time.
         own = by_key.get(index if row.is_in_order else row.name(part))
-        result = None if own is None else own.popleft() if len(own) > 1 else own[0]
+        if own is None:
+            result = None
+        else:
+            result = own.popleft() if len(own) > 1 else own[0]
         shown = {} if isinstance(part, str) else summary(part, _LEFT_OUT)
         if row.details and result is not None:
             shown |= summary(result, _LEFT_OUT)

@@ -46,7 +46,8 @@ class Repeats:
                 return False
             self._of_client[client] += 1
             known = timestamp_ms, 0
-        self._counts[entry] = known[0], known[1] + 1
+        first_timestamp_ms, count = known
+        self._counts[entry] = first_timestamp_ms, count + 1
         return True
 
     def take(self, node_id: int) -> list[bytes]:

@@ -99,12 +99,17 @@ async def alter_account(
     services: BrokerServices, session: Session, resource: AlterConfigsResource, validate_only: bool
 ) -> IncrementalAlterConfigsResponse:
     name, configs = resource.resource_name.removeprefix(USERS), resource.configs
-    response = AlterConfigsResourceResponse(0, None, resource.resource_type, resource.resource_name)
+    response = AlterConfigsResourceResponse(
+        error_message=None,
+        resource_type=resource.resource_type,
+        resource_name=resource.resource_name,
+    )
     try:
         is_password = bool(configs) and configs[0].name == CURRENT_PASSWORD
         if not is_password or session.principal != f"User:{name}":
             Permission(services.authorizer, session, _ALTER).check(CLUSTER_NAME)
-        if validate_only or not 1 <= len(configs) <= 2 * GROUPS_MAX or not all(map(_fits, configs)):
+        is_well_formed = 1 <= len(configs) <= 2 * GROUPS_MAX and all(map(_fits, configs))
+        if validate_only or not is_well_formed:
             raise _malformed()
         if is_password:
             await _change_password(services, session.host, name, configs)

@@ -144,10 +144,13 @@ def fail_delete(
 
 def _knows_subjects(session: Session) -> bool:
     """Whether the client is the console, or Ottla's client from version 0.3 on."""
+    if session.mechanism == "HTTP":
+        return True
     found = re.match(r"ottla-python/([0-9]{1,4})\.([0-9]{1,4})", session.client_software)
-    return session.mechanism == "HTTP" or (
-        found is not None and (int(found[1]), int(found[2])) >= (0, 3)
-    )
+    if found is None:
+        return False
+    major, minor = map(int, found.groups())
+    return (major, minor) >= (0, 3)
 
 
 def _entry(one: AclCreation) -> Acl | AclResult:
@@ -210,15 +213,14 @@ def _filter(
 def _removed(acls: Iterable[Acl]) -> list[DeleteAclsMatchingAcl]:
     return [
         DeleteAclsMatchingAcl(
-            0,
-            None,
-            acl.resource,
-            acl.name,
-            acl.pattern,
-            acl.principal,
-            acl.host,
-            acl.operation,
-            acl.permission,
+            error_message=None,
+            resource_type=acl.resource,
+            resource_name=acl.name,
+            pattern_type=acl.pattern,
+            principal=acl.principal,
+            host=acl.host,
+            operation=acl.operation,
+            permission_type=acl.permission,
         )
         for acl in paced(acls)
     ]

@@ -56,7 +56,7 @@ async def handle(
             )
         except ProtocolError as error:
             return _response(request, int(error.code), error.message, results)
-    return _response(request, 0, None, results)
+    return _response(request, code=0, message=None, results=results)
 
 
 def _response(

@@ -183,7 +183,7 @@ def _result(
         replication_factor=result.replication_factor,
         configs=[
             CreatableTopicConfigs(
-                name, value, False, FROM_TOPIC if name in given else sources[name], False
+                name, value, config_source=FROM_TOPIC if name in given else sources[name]
             )
             for name, value in sorted(result.configs.items())
         ],

@@ -134,7 +134,7 @@ class InFlightEntries:
         loaded = {} if leader is None else leader.partitions.by_group.get(group_id, {})
         partition = loaded.get(ShareKey(group_id, replica.topic_id, index))
         if partition is None or partition.machine is None or not partition.stays_open():
-            return InFlight(0, None)
+            return InFlight(acquired=0, delivery_counts=None)
         machine = partition.machine
         return InFlight(machine.locked_records(), machine.unfinished_by_delivery_count())
 

@@ -56,7 +56,9 @@ def _described(state: ClusterState, user: str) -> DescribeUserScramCredentialsRe
     ]
     if not credentials:
         return _failure(user, ErrorCode.RESOURCE_NOT_FOUND, f"'{user}' has no SCRAM credentials")
-    return DescribeUserScramCredentialsResult(user, 0, None, credentials)
+    return DescribeUserScramCredentialsResult(
+        user, error_message=None, credential_infos=credentials
+    )
 
 
 def _failure(user: str, code: ErrorCode, message: str) -> DescribeUserScramCredentialsResult:

@@ -146,7 +146,7 @@ def _coordinator(
             ErrorCode.COORDINATOR_NOT_AVAILABLE,
             f"broker {partition.leader_id} is not alive or not on listener {listener}",
         )
-    return Coordinator(key, partition.leader_id, endpoint.host, endpoint.port, 0, None)
+    return Coordinator(key, partition.leader_id, endpoint.host, endpoint.port, error_message=None)
 
 
 def _keys(request: FindCoordinatorRequest, version: int) -> list[str]:

@@ -33,7 +33,11 @@ if TYPE_CHECKING:
 async def describe_hidden(
     services: BrokerServices, session: Session, resource: DescribeConfigsResource
 ) -> DescribeConfigsResponse:
-    result = DescribeConfigsResult(0, None, resource.resource_type, resource.resource_name)
+    result = DescribeConfigsResult(
+        error_message=None,
+        resource_type=resource.resource_type,
+        resource_name=resource.resource_name,
+    )
     keys = resource.configuration_keys or []
     try:
         if len(keys) != 1:

@@ -22,6 +22,8 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+_LONG_LENGTH: Final = 0x80
+"""With this bit, the other bits count the bytes of an element's length (X.690, 8.1.3)."""
 _KEYWORDS: Final = {
     "2.5.4.3": "CN",
     "2.5.4.6": "C",
@@ -95,8 +97,10 @@ def _dotted(content: bytes) -> str:
         if byte < 0x80:
             numbers.append(number)
             number = 0
-    first = min(numbers[0] // 40, 2)
-    return ".".join(map(str, (first, numbers[0] - 40 * first, *numbers[1:])))
+    combined = numbers[0]  # 40 * first + second, where first is 0, 1 or 2
+    first = min(combined // 40, 2)
+    second = combined - 40 * first
+    return ".".join(map(str, (first, second, *numbers[1:])))
 
 
 def _elements(encoded: bytes) -> Iterator[_Element]:
@@ -104,10 +108,10 @@ def _elements(encoded: bytes) -> Iterator[_Element]:
     start = 0
     while start < len(encoded):
         length, content = encoded[start + 1], start + 2
-        if length == 0x80:
+        if length == _LONG_LENGTH:
             raise ValueError("the length of an element is unknown")
-        if length > 0x80:  # the number of bytes that hold the length
-            content += length - 0x80
+        if length > _LONG_LENGTH:
+            content += length - _LONG_LENGTH
             length = int.from_bytes(encoded[start + 2 : content], "big")
         end = content + length
         if end > len(encoded):

@@ -92,4 +92,7 @@ def _network(host: str) -> str:
         address = ipaddress.IPv6Address(host)
     except ValueError:
         return host
-    return str(address.ipv4_mapped or int(address) >> 64)
+    if address.ipv4_mapped is not None:
+        return str(address.ipv4_mapped)
+    prefix = int(address) >> 64
+    return str(prefix)

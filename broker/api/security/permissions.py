@@ -49,7 +49,13 @@ def access_checks(
         if one.by_handler:
             continue
         if one.resource is ResourceType.CLUSTER:
-            yield AccessCheck(kind, lambda _: CLUSTER_NAME, None, False, one.or_cluster)
+            yield AccessCheck(
+                kind,
+                lambda _: CLUSTER_NAME,
+                get_name=None,
+                has_ids=False,
+                or_cluster=one.or_cluster,
+            )
             continue
         for entity_type, path in paths(request_type, version):
             if entity_type in ENTITY_TYPES[one.resource]:

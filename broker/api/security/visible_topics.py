@@ -39,8 +39,9 @@ class VisibleTopics:
         """The sentence without hidden topics in its lists and its names of partitions."""
 
         def in_list(found: re.Match[str]) -> str:
-            pattern = _NAME if found[2] == "topic" else _PARTITION
-            return found[1] + pattern.sub(lambda one: self.name(one[0]), found[3])
+            opening, noun, names = found.groups()
+            pattern = _NAME if noun == "topic" else _PARTITION
+            return opening + pattern.sub(lambda one: self.name(one[0]), names)
 
         def elsewhere(found: re.Match[str]) -> str:
             return self.name(found[0]) if found[0] in self._existing else found[0]

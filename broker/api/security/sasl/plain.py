@@ -58,12 +58,12 @@ class PlainExchange:
 
 def _parsed(token: bytes) -> tuple[str, str, str]:
     try:
-        parts = token.decode().split("\0")
-    except UnicodeDecodeError:
-        parts = []
-    if len(parts) != 3 or not parts[1] or not parts[2]:
+        authorization_id, username, password = token.decode().split("\0")
+    except ValueError:  # not UTF-8, or not three parts
+        authorization_id = username = password = ""
+    if not username or not password:
         raise AuthenticationFailed(
             "Invalid SASL/PLAIN response: expected a username and a password",
             "its PLAIN message is malformed",
         )
-    return parts[0], parts[1], parts[2]
+    return authorization_id, username, password

@@ -35,7 +35,8 @@ def parse_token(text: str) -> WebToken:
     parts = text.encode().split(b".")
     if len(parts) != 3:
         raise _malformed("it does not have three parts")
-    header = _object(parts[0], "header")
+    encoded_header, payload, signature = parts
+    header = _object(encoded_header, "header")
     if not isinstance(header.get("kid", ""), str):
         raise _malformed("its key id is not a string")
     if header.get("b64") is False:
@@ -48,9 +49,9 @@ def parse_token(text: str) -> WebToken:
     return WebToken(
         algorithm=header.get("alg"),
         key_id=header.get("kid"),
-        claims=_object(parts[1], "payload"),
-        signed=b".".join(parts[:2]),
-        signature=_decoded(parts[2], "signature"),
+        claims=_object(payload, "payload"),
+        signed=encoded_header + b"." + payload,
+        signature=_decoded(signature, "signature"),
     )
 
 
