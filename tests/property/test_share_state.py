@@ -19,6 +19,7 @@ from tests.support.shares.share_states import MemoryShareStates
 
 KEYS = [ShareKey("g", bytes(16), 0), ShareKey("g:ü", bytes(16), 1)]
 STORED = [state for state in DeliveryState if state is not DeliveryState.ACQUIRED]
+COMPLETE = (DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED)
 
 
 @dataclass
@@ -67,14 +68,24 @@ def expected(models: dict[ShareKey, Model], asked: Operation) -> Model | ErrorCo
     return None
 
 
+def state_and_count(batch: StateBatch) -> tuple[int, int]:
+    return batch.delivery_state, batch.delivery_count
+
+
 def as_model(outcome: Outcome) -> Model | ErrorCode | None:
     if outcome is None or isinstance(outcome, ProtocolError):
         return outcome and outcome.code
     for left, right in pairwise(outcome.batches):
         assert left.last_offset < right.first_offset
-        assert left[2:] != right[2:] or left.last_offset + 1 < right.first_offset
-    offsets = {at: one[2:] for one in outcome.batches for at in range(one[0], one[1] + 1)}
-    assert outcome.delivery_complete_count == sum(state in (2, 4) for state, _ in offsets.values())
+        is_adjacent = left.last_offset + 1 == right.first_offset
+        assert not is_adjacent or state_and_count(left) != state_and_count(right)
+    offsets = {
+        offset: state_and_count(batch)
+        for batch in outcome.batches
+        for offset in range(batch.first_offset, batch.last_offset + 1)
+    }
+    complete = [state for state, _ in offsets.values() if state in COMPLETE]
+    assert outcome.delivery_complete_count == len(complete)
     return Model(outcome.state_epoch, outcome.start_offset, outcome.leader_epoch, offsets)
 
 
