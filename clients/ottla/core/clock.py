@@ -23,6 +23,7 @@ TOLERANCE_MS: Final = 5_000
 _CONTRADICTED_MS: Final = 1_000
 _SLEEP_MS_MAX: Final = 100 * 86_400_000
 _RECENT_MS: Final = 60_000
+_ANY: Final = range(-(2**63), 2**63)
 
 
 class Clock(Protocol):
@@ -103,11 +104,14 @@ class ClusterClock:
     by its own clock until a majority has contradicted it for a second. Any thread may read it.
     """
 
-    __slots__ = ("_received", "machine")
+    __slots__ = ("_agreeing_ms", "_received", "machine")
 
     def __init__(self, machine: Clock) -> None:
         self.machine = machine
         self._received: _Received | None = None
+        self._agreeing_ms = _ANY
+        """The machine agrees with the cluster while its wall time minus its monotonic time is in
+        this range."""
 
     def now_ms(self) -> int:
         return self.machine.now_ms()
@@ -119,6 +123,9 @@ class ClusterClock:
             since_ms = now_ms if since_ms is None else since_ms
         is_lasting = since_ms is not None and now_ms - since_ms >= _CONTRADICTED_MS
         self._received = _Received(time, now_ms, since_ms, time.has_majority and is_lasting)
+        exact_ms = time.timestamp_ms - now_ms
+        agreeing_ms = range(exact_ms - TOLERANCE_MS, exact_ms + TOLERANCE_MS + 1)
+        self._agreeing_ms = range(0) if self._received.is_overruled else agreeing_ms
 
     def time(self) -> ClusterTime | None:
         """The cluster's current time; None until this node has received one."""
@@ -132,9 +139,14 @@ class ClusterClock:
         return 0 if received is None else self.machine.timestamp_ms() - self._cluster_ms(received)
 
     def timestamp_ms(self) -> int:
-        own_ms, received = self.machine.timestamp_ms(), self._received
-        if received is None:
+        own_ms = self.machine.timestamp_ms()
+        if own_ms - self.machine.now_ms() in self._agreeing_ms:
             return own_ms
+        return self._timestamp_in_doubt(own_ms)
+
+    def _timestamp_in_doubt(self, own_ms: int) -> int:
+        received = self._received
+        assert received is not None
         cluster_ms = self._cluster_ms(received)
         if own_ms < cluster_ms - TOLERANCE_MS:
             return cluster_ms + max(received.time.jump_ms, 0)
