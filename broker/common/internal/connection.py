@@ -20,7 +20,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from struct import Struct
 from typing import Final, cast
 
@@ -42,6 +42,8 @@ from storage.vfs import Buffer
 logger = logging.getLogger(__name__)
 
 _FRAME: Final = Struct(">HBBBI")
+_PART_BYTES_MIN: Final = 4 * 1024
+"""Parts that are smaller on average are joined. With TLS, each part is at least one record."""
 _MESSAGE_FRAME: Final = Struct(">IBIBI")
 """The length with the type in its last byte, the flags, the stream, and a message's prefix."""
 _WINDOW_UPDATE_FRAME: Final = Struct(">HBBBII")
@@ -179,15 +181,24 @@ class Http2Connection(asyncio.BufferedProtocol):
 
     # ---- Carrier
 
-    def write_data(self, stream_id: int, size: int, head: bytes, *rest: Buffer) -> None:
+    def try_write_message(self, stream_id: int, size: int, parts: Sequence[Buffer]) -> bool:
+        if not self.takes_more or size > min(self.send_window, self.frame_bytes_max):
+            return False
         self.send_window -= size
-        if self._transport is None or self._transport.is_closing():
-            return
-        head = _FRAME.pack(size >> 8, size & 0xFF, _DATA, 0, stream_id) + head
-        if rest:
-            self._transport.writelines((head, *rest))
-        else:
-            self._transport.write(head)
+        head = _MESSAGE_FRAME.pack(size << 8 | _DATA, 0, stream_id, 0, size - PREFIX.size)
+        if self._transport is not None and not self._transport.is_closing():
+            if size < len(parts) * _PART_BYTES_MIN:
+                self._transport.write(b"".join((head, *parts)))
+            else:
+                self._transport.writelines((head, *parts))
+        return True
+
+    def write_data(self, stream_id: int, data: Buffer) -> None:
+        size = len(data)
+        self.send_window -= size
+        if self._transport is not None and not self._transport.is_closing():
+            head = _FRAME.pack(size >> 8, size & 0xFF, _DATA, 0, stream_id)
+            self._transport.writelines((head, data))
 
     def grant(self, stream_id: int, count: int) -> None:
         if stream_id == 0 or stream_id in self._streams:

@@ -5,13 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Final, NoReturn, Protocol
+from typing import NoReturn, Protocol
 
 from broker.common.internal.messages import PREFIX, FlowControlError, Message, MessageReader
 from storage.vfs import Buffer
-
-_PART_BYTES_MIN: Final = 4 * 1024
-"""Parts that are smaller on average are joined. With TLS, each part is at least one record."""
 
 
 class StreamClosed(Exception):
@@ -26,8 +23,12 @@ class Carrier(Protocol):
     frame_bytes_max: int
     takes_more: bool
 
-    def write_data(self, stream_id: int, size: int, head: bytes, *rest: Buffer) -> None:
-        """Send a DATA frame of `size` bytes. `head` is copied, and `rest` is not."""
+    def try_write_message(self, stream_id: int, size: int, parts: Sequence[Buffer]) -> bool:
+        """Send a message as one DATA frame, unless it has to wait. `size` includes the prefix."""
+        ...
+
+    def write_data(self, stream_id: int, data: Buffer) -> None:
+        """Send a part of a message as a DATA frame. `data` is not copied."""
         ...
 
     def grant(self, stream_id: int, count: int) -> None: ...
@@ -139,19 +140,12 @@ class Http2Stream:
     def try_write(self, parts: Sequence[Buffer]) -> bool:
         """Send one message, unless the call has ended or the message has to wait; whether it
         was sent."""
-        carrier = self._carrier
-        length = sum(map(len, parts))
-        size = PREFIX.size + length
-        if self._end is not None or not carrier.takes_more:
+        size = PREFIX.size + sum(map(len, parts))
+        if self._end is not None or size > self.send_window:
             return False
-        if size > self.send_window or size > carrier.send_window or size > carrier.frame_bytes_max:
-            return False
-        self.send_window -= size
-        if length < len(parts) * _PART_BYTES_MIN:
-            carrier.write_data(self.stream_id, size, b"".join((PREFIX.pack(0, length), *parts)))
-        else:
-            carrier.write_data(self.stream_id, size, PREFIX.pack(0, length), *parts)
-        return True
+        if is_sent := self._carrier.try_write_message(self.stream_id, size, parts):
+            self.send_window -= size
+        return is_sent
 
     def cancel(self) -> None:
         """End the call at both ends at once."""
@@ -167,7 +161,7 @@ class Http2Stream:
             size = min(self.send_window, carrier.send_window, carrier.frame_bytes_max, len(rest))
             if size > 0:
                 self.send_window -= size
-                carrier.write_data(self.stream_id, size, b"", rest[:size])
+                carrier.write_data(self.stream_id, rest[:size])
                 rest = rest[size:]
                 await carrier.drained()
             else:
@@ -202,9 +196,12 @@ class Http2Stream:
 
         FlowControlError if the peer exceeds its window.
         """
-        self._count(PREFIX.size + len(message))
-        self._deliver(message)
-        if self._not_granted >= self._grant_bytes_min:
+        self._not_granted += PREFIX.size + len(message)
+        if self._not_granted < self._grant_bytes_min:
+            self._deliver(message)
+        else:
+            self._check_window()
+            self._deliver(message)
             self._maybe_grant()
 
     def window_opened(self) -> None:
@@ -229,6 +226,9 @@ class Http2Stream:
 
     def _count(self, count: int) -> None:
         self._not_granted += count
+        self._check_window()
+
+    def _check_window(self) -> None:
         if self._not_granted > self._window_bytes:
             raise FlowControlError("the peer sent more bytes than its window allows")
 

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
+from broker.common.internal.connection import Http2Connection
 from broker.common.internal.messages import PREFIX, FlowControlError
 from broker.common.internal.stream import Http2Stream, StreamClosed
 from tests.support.in_loop import in_loop, turns
@@ -22,11 +25,16 @@ class Carrier:
         self.grants: list[int] = []
         self.resets = 0
 
-    def write_data(self, stream_id: int, size: int, head: bytes, *rest: bytes | memoryview) -> None:
-        self.parts = rest
-        self.sent.append(head + b"".join(rest))
+    def try_write_message(self, stream_id: int, size: int, parts) -> bool:
+        if not self.takes_more or size > min(self.send_window, self.frame_bytes_max):
+            return False
+        self.write_data(stream_id, bytes(framed(b"".join(parts))))
         assert size == len(self.sent[-1])
-        self.send_window -= size
+        return True
+
+    def write_data(self, stream_id: int, data: bytes | memoryview) -> None:
+        self.sent.append(bytes(data))
+        self.send_window -= len(data)
 
     def grant(self, stream_id: int, count: int) -> None:
         self.grants.append(count)
@@ -48,16 +56,16 @@ def framed(message: bytes) -> memoryview:
     return memoryview(PREFIX.pack(0, len(message)) + message)
 
 
-@in_loop
-async def test_large_parts_are_not_copied_and_small_ones_are_joined() -> None:
-    carrier = Carrier()
-    carrier.frame_bytes_max = 1 << 20
-    stream, batch = stream_on(carrier), bytes(100_000)
-    await stream.write(b"header", batch)
-    assert carrier.parts[1] is batch
-    await stream.write(b"one", b"two")
-    assert carrier.parts == ()
-    assert carrier.sent == [bytes(framed(b"header" + batch)), bytes(framed(b"onetwo"))]
+def test_large_parts_are_not_copied_and_small_ones_are_joined() -> None:
+    written: list[Any] = []
+    transport = SimpleNamespace(is_closing=bool, write=written.append, writelines=written.append)
+    connection: Any = Carrier()
+    connection.frame_bytes_max, connection._transport = 1 << 20, transport
+    for parts in ((b"header", batch := bytes(100_000)), (b"one", b"two")):
+        size = len(framed(b"".join(parts)))
+        assert Http2Connection.try_write_message(connection, 1, size, parts)
+    assert written[0][2] is batch
+    assert written[1] == b"\0\0\x0b\0\0\0\0\0\1" + framed(b"onetwo")
 
 
 @in_loop
