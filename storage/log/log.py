@@ -47,7 +47,13 @@ from storage.log.retention import (
     decide_deletable,
     describe_reasons,
 )
-from storage.log.validation import CheckedBatch, check_replicated, marker_of, validate_batch
+from storage.log.validation import (
+    CheckedBatch,
+    check_replicated,
+    marker_of,
+    needs_records,
+    validate_batch,
+)
 from storage.manifest.deletions import Compacted
 from storage.manifest.manifest import Manifest
 from storage.producers.markers import Marker, is_abort, note_batch
@@ -152,7 +158,7 @@ class Log(LocalLog):
             return Append(known.base_offset, known.last_offset, append_time, True)
         if prepared:
             batch = prepared.result()
-        elif not internal:
+        elif not internal and needs_records(header, config, timestamp_ms):
             batch = apply_rules(batch, header, config, timestamp_ms)
         return self._append_own(batch, header, None, leader_epoch, timestamp_ms)
 
@@ -383,7 +389,7 @@ class Log(LocalLog):
         # First the queue and last the log end: a flush in another thread relies on this order.
         self.writes.append(file, self._segments.active.size, data, end_offset)
         for _, header, marker in batches:
-            self._segments.note(header, self.config.index_interval_bytes)
+            self._segments.active.note(header, self.config.index_interval_bytes)
             if header.leader_epoch != self.epochs.newest_epoch and header.leader_epoch >= 0:
                 self.epochs.assign(header.leader_epoch, header.base_offset)
                 self.on_change(self)

@@ -28,15 +28,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from struct import Struct
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
 from ottla.core.slicing import AT_ONCE, Pace
 from ottla.record.batch import (
-    ATTRIBUTES_POSITION,
-    COMPRESSION_MASK,
     HEADER_SIZE,
-    MAX_TIMESTAMP_POSITION,
     BatchHeader,
     patch_max_timestamp,
 )
@@ -45,16 +41,12 @@ from ottla.record.compression import DECOMPRESSED_BYTES_MAX, Buffer, Compression
 from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP, walk_records
 from storage.config import LogConfig, TimestampType
-from storage.log.validation import check_size, validate_batch
+from storage.log.validation import CHECKED_BYTES_MAX, check_size, needs_records, validate_batch
+from storage.log.validation import needs_preparing as needs_preparing
 from storage.runtime.threads import codecs, unpacked
 
-_CHECKED_BYTES_MAX = 4 << 20
-"""The CRC of a larger batch is computed in a thread."""
 _COMPRESSED_BYTES_MAX = 8 << 10
 """More bytes of records are compressed in a thread."""
-_RULED_FIELDS = Struct(
-    f">{ATTRIBUTES_POSITION}xh{MAX_TIMESTAMP_POSITION - ATTRIBUTES_POSITION - 2}xq"
-)
 _BATCH_STEPS = 32
 _RATIO_MAX = 16
 _RATIO_OF_BYTES_MIN = 1 << 20
@@ -80,23 +72,11 @@ class Prepared:
         return self.outcome
 
 
-def needs_preparing(batch: memoryview, config: LogConfig, timestamp_ms: int) -> bool:
-    """Whether the append of a client's batch, which is not validated, may take long."""
-    if len(batch) < HEADER_SIZE:
-        return False
-    attributes, max_timestamp = _RULED_FIELDS.unpack_from(batch)
-    return (
-        len(batch) > _CHECKED_BYTES_MAX
-        or max_timestamp - timestamp_ms > config.unread_ahead_ms_max
-        or (config.codec is not None and config.codec != attributes & COMPRESSION_MASK)
-    )
-
-
 def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace) -> Prepared:
     """`validate_batch`, whose errors are raised, and `apply_rules`."""
     pace.step(_BATCH_STEPS)
     validate = partial(validate_batch, batch, config, internal=False)
-    header = pace.in_thread(codecs, validate) if len(batch) > _CHECKED_BYTES_MAX else validate()
+    header = pace.in_thread(codecs, validate) if len(batch) > CHECKED_BYTES_MAX else validate()
     try:
         return Prepared(header, apply_rules(batch, header, config, timestamp_ms, pace))
     except ProtocolError as error:
@@ -121,9 +101,7 @@ def apply_rules(
     the batch exceeds the limit of decompression, or is too large in the topic's compression.
     Producers split such a batch.
     """
-    if header.max_timestamp - timestamp_ms <= config.unread_ahead_ms_max and (
-        config.codec is None or config.codec == header.attributes & COMPRESSION_MASK
-    ):
+    if not needs_records(header, config, timestamp_ms):
         return batch
     limit = decompressed_bytes_max(config)
     try:

@@ -1,12 +1,13 @@
 """Checks every batch before its append. Pure; does not decompress data.
 
 The checks are Kafka's rules for message format 2 (SAFETY.md, rule 19). `message_rules` applies the
-rules that depend on a topic's settings. The producer state checks duplicates and sequences, before
-any byte of the batch is changed.
+topic's rules that the header cannot decide. The producer state checks duplicates and sequences,
+before any byte of the batch is changed.
 """
 
 from __future__ import annotations
 
+from struct import Struct
 from typing import TypeAlias
 
 from crc32c import crc32c
@@ -17,9 +18,11 @@ from ottla.record.batch import (
     COMPRESSION_MASK,
     CONTROL_BIT,
     DELETE_HORIZON_BIT,
+    HEADER_SIZE,
     LOG_APPEND_TIME_BIT,
     MAGIC,
     MAGIC_POSITION,
+    MAX_TIMESTAMP_POSITION,
     TRANSACTIONAL_BIT,
     BatchHeader,
     read_header,
@@ -31,6 +34,11 @@ from storage.producers.markers import Marker, read_marker
 CheckedBatch: TypeAlias = tuple[int, BatchHeader, Marker | None]
 """The position of a batch in its buffer, its header, and the marker in it."""
 
+CHECKED_BYTES_MAX = 4 << 20
+"""The CRC of a larger batch is computed in a thread."""
+_RULED_FIELDS = Struct(
+    f">{ATTRIBUTES_POSITION}xh{MAX_TIMESTAMP_POSITION - ATTRIBUTES_POSITION - 2}xq"
+)
 _CODEC_MAX = max(Compression)
 _BROKERS_BITS = CONTROL_BIT | LOG_APPEND_TIME_BIT | DELETE_HORIZON_BIT
 
@@ -77,6 +85,26 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
     if header.producer_id < 0 or header.producer_epoch < 0 or header.base_sequence < 0:
         _check_without_sequence(header, internal=internal)
     return header
+
+
+def needs_records(header: BatchHeader, config: LogConfig, timestamp_ms: int) -> bool:
+    """Whether the header leaves one of the topic's rules open, so that `apply_rules` must read the
+    records of a client's batch."""
+    return header.max_timestamp - timestamp_ms > config.unread_ahead_ms_max or (
+        config.codec is not None and config.codec != header.attributes & COMPRESSION_MASK
+    )
+
+
+def needs_preparing(batch: memoryview, config: LogConfig, timestamp_ms: int) -> bool:
+    """Whether the append of a client's batch, which is not validated, may take long."""
+    if len(batch) < HEADER_SIZE:
+        return False
+    attributes, max_timestamp = _RULED_FIELDS.unpack_from(batch)
+    return (
+        len(batch) > CHECKED_BYTES_MAX
+        or max_timestamp - timestamp_ms > config.unread_ahead_ms_max
+        or (config.codec is not None and config.codec != attributes & COMPRESSION_MASK)
+    )
 
 
 def _check_without_sequence(header: BatchHeader, *, internal: bool) -> None:

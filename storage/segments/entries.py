@@ -18,13 +18,15 @@ from crc32c import crc32c
 
 from ottla.record.batch import BatchHeader
 
-_FIELDS: Final = Struct(">qIiI")
+DIGEST_FIELDS: Final = Struct(">qIiI")
 _MASK: Final = 0xFFFFFFFF
 
 
 def digest_of(header: BatchHeader) -> int:
     """The share of one batch in a digest."""
-    return crc32c(_FIELDS.pack(header.base_offset, header.size, header.leader_epoch, header.crc))
+    return crc32c(
+        DIGEST_FIELDS.pack(header.base_offset, header.size, header.leader_epoch, header.crc)
+    )
 
 
 class Content(NamedTuple):
@@ -50,6 +52,11 @@ class Content(NamedTuple):
             header.size,
         )
 
+    def grown(self, size: int, digest: int, last: BatchHeader) -> Content:
+        """The content after more batches, given the sums of their sizes and of their digests."""
+        digest = (self.digest + digest) & _MASK
+        return Content(self.size + size, digest, self.first_crc, last.crc, last.size)
+
     def cut(self, size: int, last: BatchHeader, removed_digest: int) -> Content:
         """The content up to the batch `last`. `removed_digest` is the sum of the later ones."""
         digest = (self.digest - removed_digest) & _MASK
@@ -57,32 +64,6 @@ class Content(NamedTuple):
 
 
 NO_BATCHES: Final = Content()
-
-
-class GrowingContent:
-    """A `Content` and the batches after it. Adding a batch creates no object."""
-
-    __slots__ = ("_before", "_digest", "_last", "_size")
-
-    def __init__(self, before: Content | None) -> None:
-        self._before = before
-        self._size = 0
-        self._digest = 0
-        self._last: BatchHeader | None = None
-
-    def add(self, batch: BatchHeader) -> None:
-        """Add a batch that is not the segment's first. Its header must not change afterwards."""
-        fields = _FIELDS.pack(batch.base_offset, batch.size, batch.leader_epoch, batch.crc)
-        self._digest += crc32c(fields)
-        self._size += batch.size
-        self._last = batch
-
-    def total(self) -> Content | None:
-        before, last = self._before, self._last
-        if before is None or last is None:
-            return before
-        digest = (before.digest + self._digest) & _MASK
-        return Content(before.size + self._size, digest, before.first_crc, last.crc, last.size)
 
 
 class TransactionSum(NamedTuple):

@@ -17,10 +17,13 @@ from __future__ import annotations
 import contextlib
 import logging
 import os
+from array import array
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import islice, pairwise
 from typing import NamedTuple, cast
+
+from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, MAGIC, BatchHeader
@@ -37,7 +40,7 @@ from storage.segments.checked_batches import (
     Suspicion,
     Walk,
 )
-from storage.segments.entries import NO_BATCHES, Content, GrowingContent, SegmentEntry, digest_of
+from storage.segments.entries import DIGEST_FIELDS, NO_BATCHES, Content, SegmentEntry, digest_of
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import (
     RELATIVE_OFFSET_MAX,
@@ -57,6 +60,7 @@ _log = logging.getLogger(__name__)
 
 RANGES_MAX = 256
 """With more damaged ranges in a segment, the nearest are joined with what lies between them."""
+_BOUNDARIES_MAX = 256  # 16 bytes each; above this, the older half is dropped
 _STEPS_BACK_MAX = 256
 _LOOK_UP_BATCHES_MAX = 2_000
 _SUBTRACTED_BYTES_MAX = 16 << 20
@@ -102,13 +106,17 @@ class Segment:
     """The offsets from `base_offset` (inclusive) to `next_offset` (exclusive), in `size` bytes."""
 
     __slots__ = (
+        "_added_bytes",
+        "_added_digest",
         "_content",
         "_file",
         "_indexes",
+        "_last_added",
         "_synced_size",
         "_unindexed_bytes",
         "_vfs",
         "base_offset",
+        "boundaries",
         "changes",
         "created_ms",
         "damage",
@@ -151,7 +159,13 @@ class Segment:
         self.base_offset = base_offset
         self.next_offset = next_offset
         self.size = size
-        self._content = GrowingContent(None)
+        self._content: Content | None = None
+        # The batches after `_content`, as sums, so that an append creates no object.
+        self._added_bytes = self._added_digest = 0
+        self._last_added: BatchHeader | None = None
+        self.boundaries: array[int] | None = None
+        """Offset and position after each of the newest batches, alternating. With them, reads at
+        the end of the log need no index. Only the active segment has them."""
         self.limits: AppendLimits | None = None  # None: the next append computes them
         self.scrubbed = Scrubbed()
         self.sealed = False
@@ -229,11 +243,14 @@ class Segment:
     @property
     def content(self) -> Content | None:
         """What the file should hold. None if that is unknown."""
-        return self._content.total()
+        if self._content is None or self._last_added is None:
+            return self._content
+        return self._content.grown(self._added_bytes, self._added_digest, self._last_added)
 
     @content.setter
     def content(self, content: Content | None) -> None:
-        self._content = GrowingContent(content)
+        self._content, self._last_added = content, None
+        self._added_bytes = self._added_digest = 0
 
     @property
     def first_batch(self) -> FirstBatch | None:
@@ -313,7 +330,7 @@ class Segment:
             self.max_timestamp = header.max_timestamp
             self.max_timestamp_offset = self.next_offset - 1
         if self.size:
-            self._content.add(header)
+            self._add_to_content(header)
         else:
             self.first_timestamp = header.max_timestamp
             self.content = None if self.content is None else self.content.plus(header)
@@ -322,6 +339,17 @@ class Segment:
         self._unindexed_bytes += header.size
         self.size += header.size
         self.dirty = True
+        if self.boundaries is not None:
+            self.boundaries.extend((self.next_offset, self.size))
+            if len(self.boundaries) > 2 * _BOUNDARIES_MAX:
+                del self.boundaries[:_BOUNDARIES_MAX]
+
+    def _add_to_content(self, batch: BatchHeader) -> None:
+        """The header must not change afterwards."""
+        fields = DIGEST_FIELDS.pack(batch.base_offset, batch.size, batch.leader_epoch, batch.crc)
+        self._added_digest += crc32c(fields)
+        self._added_bytes += batch.size
+        self._last_added = batch
 
     def _index_batch(self) -> None:
         self._indexes.append(self.next_offset - 1, self.size, self._newest)

@@ -24,7 +24,6 @@ from functools import partial
 from itertools import takewhile
 from typing import TypeAlias
 
-from ottla.record.batch import BatchHeader
 from storage import names
 from storage.segments import search
 from storage.segments.checked_batches import Damage
@@ -38,8 +37,6 @@ from storage.vfs import Vfs
 
 Step: TypeAlias = Callable[[], object]
 
-_BOUNDARIES_MAX = 256  # 16 bytes each; above this, the older half is dropped
-
 
 class Segments:
     """The segments of one log. There is always at least one."""
@@ -47,8 +44,7 @@ class Segments:
     __slots__ = (
         "__weakref__",
         "_bases",
-        "_boundary_offsets",
-        "_boundary_positions",
+        "_boundaries",
         "_expected",
         "_folder",
         "_on_open",
@@ -92,10 +88,8 @@ class Segments:
         """Make the last segment the active one. Of its batch boundaries, only the end is known."""
         self.active = self._segments[-1]
         self.active.expected = self._expected
-        # The boundaries of the newest batches in the active segment. With them, reads at the end of
-        # the log need no index.
-        self._boundary_offsets = array("q", [self.active.next_offset])
-        self._boundary_positions = array("q", [self.active.size])
+        self._boundaries = array("q", (self.active.next_offset, self.active.size))
+        self.active.boundaries = self._boundaries
 
     def __len__(self) -> int:
         return len(self._segments)
@@ -119,15 +113,6 @@ class Segments:
 
     # Growing
 
-    def note(self, header: BatchHeader, index_interval_bytes: int) -> None:
-        """Update the active segment for a batch that was written at its end."""
-        self.active.note(header, index_interval_bytes)
-        self._boundary_offsets.append(self.active.next_offset)
-        self._boundary_positions.append(self.active.size)
-        if len(self._boundary_offsets) > _BOUNDARIES_MAX:
-            del self._boundary_offsets[: _BOUNDARIES_MAX // 2]
-            del self._boundary_positions[: _BOUNDARIES_MAX // 2]
-
     def roll(self, timestamp_ms: int) -> bool:
         """Start a new active segment. Its first batch or `create_active` creates its file.
 
@@ -145,6 +130,7 @@ class Segments:
             old.seal()
             self._segments.append(new)
             self._bases.append(new.base_offset)
+        old.boundaries = None
         self._set_active()
         if not was_empty:
             old.on_open = self._on_open
@@ -184,13 +170,12 @@ class Segments:
         self, offset: int, max_bytes: int, end_offset: int, at_least_one: bool
     ) -> LogSlice | None:
         """Implement `Log.read` for an `offset` below the log end."""
-        offsets = self._boundary_offsets
         damage = self.active.damage
-        if offset < offsets[0] or (damage and offset < damage[-1].end_offset):
+        if offset < self._boundaries[0] or (damage and offset < damage[-1].end_offset):
             self._open.trim()
             segment = self._segments[bisect_right(self._bases, offset) - 1]
             return search.find_slice(segment, offset, max_bytes, end_offset, at_least_one)
-        positions = self._boundary_positions
+        offsets, positions = self._boundaries[::2], self._boundaries[1::2]
         first = bisect_right(offsets, offset) - 1
         start = positions[first]
         last = len(positions) - 1
