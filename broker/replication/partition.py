@@ -173,7 +173,7 @@ class Partition(Replica):
             self.feed.recent.append(result.base_offset, end_offset, result.batch, now_ms)
         if acks == ACKS_ALL:
             self.feed.awaited_end_offset = end_offset
-        if self.flush_due:
+        if log.config.has_flush_limit and self.flush_due:
             self.request_flush()
         if not log.directory.writer.is_running:
             self.written()

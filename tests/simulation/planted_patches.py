@@ -189,23 +189,10 @@ def follower_appends_anywhere() -> list[Patch]:
     """The position is compared three times: by the number, by the position, and by the log."""
     real_check = check_replicated
 
-    def append(
-        self: FollowedPartition,
-        position: int,
-        batches: memoryview,
-        high_watermark: int,
-        log_start_offset: int,
-    ) -> bool:
-        partition = self.partition
-        try:
-            partition.usable_log.append_as_follower(batches)
-        except ProtocolError as error:
-            partition.note_failure(error)
-            raise
-        if partition.flush_due:
-            partition.request_flush()
-        self.apply_leader_state(high_watermark, log_start_offset)
-        return True
+    def data(self: FollowerSession, followed: FollowedPartition, body: memoryview) -> None:
+        log = followed.partition.log
+        position = (0 if log is None else log.log_end_offset).to_bytes(8)
+        real_data(self, followed, memoryview(position + body[8:]))
 
     def check(batches: memoryview, end: int, newest: int, name: str) -> Any:
         first = next(batches_in(batches), None)
@@ -217,9 +204,9 @@ def follower_appends_anywhere() -> list[Patch]:
         if subscription is not None:
             self._streaming[subscription] = followed
 
-    real_leave = FollowerSession._leave
+    real_data, real_leave = FollowerSession._data, FollowerSession._leave
     return [
-        (FollowedPartition, "append", append),
+        (FollowerSession, "_data", data),
         (storage.log.log, "check_replicated", check),
         (FollowerSession, "_leave", leave),
     ]

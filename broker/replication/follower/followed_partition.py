@@ -18,6 +18,7 @@ from broker.replication.stream.truncation import (
 )
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
+from storage.log.log import Log
 from storage.manifest.standing import Standing
 from storage.runtime.lookups import LOADS_MAX
 from storage.vfs import from_cache
@@ -43,7 +44,7 @@ class NotCopiedYet(Exception):
 
 
 class FollowedPartition:
-    """Applies the leader's batches and truncations to a follower's log.
+    """Makes a follower's log match the leader's, by truncations, resets and deletions.
 
     The log is never truncated below its own high watermark (SAFETY rule 22). If matching the
     leader's log would require that, the replica goes offline and its log is kept in a renamed
@@ -143,33 +144,13 @@ class FollowedPartition:
         log.note_compared()
         return True
 
-    def append(
-        self, position: int, batches: memoryview, high_watermark: int, deleted_below: int
-    ) -> bool:
-        """Append at offset `position`, and note the leader's high watermark and `deleted_below`.
-
-        If `position` is not the log end offset, append nothing and return False. Raises DecodeError
-        or ProtocolError for invalid batches, or KAFKA_STORAGE_ERROR.
-        """
+    def note_refused(self, log: Log, position: int, error: ProtocolError) -> None:
+        """Handle the log's refusal of the batches at offset `position`."""
         partition = self.partition
-        log = partition.usable_log
-        if position != log.log_end_offset:
-            return False
-        try:
-            log.append_as_follower(batches)
-        except ProtocolError as error:
-            if log.log_end_offset < position:  # the log was reset for a batch that then failed
-                partition.truncated()
-            partition.feed.recent.clear()  # the log may have accepted an abort marker
-            partition.note_failure(error)
-            raise
-        partition.traffic.replication_bytes_in += len(batches)
-        if partition.has_readers:
-            partition.cache_for_readers(batches)
-        if partition.flush_due:
-            partition.request_flush()
-        self.leader_state = (high_watermark, deleted_below)
-        return True
+        if log.log_end_offset < position:  # the log was reset for those batches
+            partition.truncated()
+        partition.feed.recent.clear()  # the log may have accepted an abort marker
+        partition.note_failure(error)
 
     def append_placeholder(self, position: int, end_offset: int, leader_epoch: int) -> None:
         """Append a batch that marks the offsets [position, end_offset) as damaged, because the
@@ -189,23 +170,12 @@ class FollowedPartition:
         if partition.flush_due:
             partition.request_flush()
 
-    def apply_leader_state(self, high_watermark: int, deleted_below: int) -> None:
-        """Adopt the leader's high watermark and `deleted_below`. Both are capped at the offset up
-        to which this follower has written its log files.
+    def delete_below(self, deleted_below: int) -> None:
+        """Adopt the leader's `deleted_below`, up to the end of this follower's written batches.
 
         If the follower's own retention has already moved its log start offset further, that offset
         stays.
         """
-        partition = self.partition
-        log = partition.usable_log
-        self.leader_state = (high_watermark, deleted_below)
-        if partition.machine.on_leader_state(high_watermark, log.written_end_offset):
-            partition.moved()
-        is_saved = log.log_start_offset <= partition.machine.low_watermark.saved
-        if deleted_below > log.deleted_below or not is_saved:
-            self._delete_below(deleted_below)
-
-    def _delete_below(self, deleted_below: int) -> None:
         partition = self.partition
         machine, log = partition.machine, partition.usable_log
         start_offset = min(deleted_below, log.written_end_offset)

@@ -27,6 +27,7 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
+from storage.log.log import Log
 from storage.manifest.deletions import Limits
 from storage.runtime.threads import readers
 from storage.vfs import NotCached
@@ -170,7 +171,8 @@ class FollowerSession:
             if kind == frames.DATA and number in self._streaming:
                 self._data(self._streaming[number], body)
             elif kind == frames.STATE and number in self._streaming:
-                self._state(self._streaming[number], *frames.STATE_BODY.unpack(body))
+                self._streaming[number].leader_state = frames.STATE_BODY.unpack(body)[:2]
+                self._apply_leader_state(self._streaming[number])
             else:
                 self._receive_control(kind, number, body)
         if self._writer is not None:
@@ -210,19 +212,33 @@ class FollowerSession:
             raise DecodeError(f"a data frame of {len(body)} bytes")
         position, high_watermark, deleted_below = frames.DATA_PREFIX.unpack_from(body)
         try:
-            fits = followed.append(position, body[start:], high_watermark, deleted_below)
+            log = followed.partition.usable_log
+            if position == log.log_end_offset:
+                self._append(followed, log, body[start:])
+                followed.leader_state = high_watermark, deleted_below
+                if not log.directory.writer.is_running:
+                    self.note_written(followed.partition)
+            else:
+                self._leave(followed, tell=True)
+                self._ask(followed)
         except (ProtocolError, DecodeError) as error:
             self._failed(followed, error)
-            return
-        if not fits:
-            self._leave(followed, tell=True)
-            self._ask(followed)
-            return
-        if followed.partition.throttled is not NOT_THROTTLED and self._is_throttled(followed):
-            self._throttle.take(len(body) - start, self.heard_ms)
-        self._writer = followed.partition.usable_log.directory.writer
-        if not self._writer.is_running:
-            self.note_written(followed.partition)
+
+    def _append(self, followed: FollowedPartition, log: Log, batches: memoryview) -> None:
+        partition, position = followed.partition, log.log_end_offset
+        try:
+            log.append_as_follower(batches)
+        except ProtocolError as error:
+            followed.note_refused(log, position, error)
+            raise
+        partition.traffic.replication_bytes_in += len(batches)
+        if partition.has_readers:
+            partition.cache_for_readers(batches)
+        if log.config.has_flush_limit and partition.flush_due:
+            partition.request_flush()
+        if partition.throttled is not NOT_THROTTLED and self._is_throttled(followed):
+            self._throttle.take(len(batches), self.heard_ms)
+        self._writer = log.directory.writer
 
     def _damaged(
         self, followed: FollowedPartition, position: int, end_offset: int, leader_epoch: int
@@ -259,7 +275,8 @@ class FollowerSession:
         followed.reported_readers = False
         self._streaming[number] = followed
         self._report_disk(followed)
-        self._state(followed, high_watermark, deleted_below)
+        followed.leader_state = high_watermark, deleted_below
+        self._apply_leader_state(followed)
         if followed.partition.full and followed.subscription is not None:
             self._cannot_append(followed)
         elif followed.partition.durable:
@@ -298,9 +315,17 @@ class FollowerSession:
         partition.compaction.on_limits(limits, send)
         partition.check_soon()
 
-    def _state(self, followed: FollowedPartition, high_watermark: int, deleted_below: int) -> None:
+    def _apply_leader_state(self, followed: FollowedPartition) -> None:
+        """Adopt the leader's high watermark and deletions, as far as this follower has written."""
+        partition = followed.partition
+        high_watermark, deleted_below = followed.leader_state
         try:
-            followed.apply_leader_state(high_watermark, deleted_below)
+            log = partition.usable_log
+            if partition.machine.on_leader_state(high_watermark, log.written_end_offset):
+                partition.moved()
+            is_saved = log.log_start_offset <= partition.machine.low_watermark.saved
+            if deleted_below > log.deleted_below or not is_saved:
+                followed.delete_below(deleted_below)
         except ProtocolError as error:
             self._failed(followed, error)
 
@@ -401,7 +426,7 @@ class FollowerSession:
             return
         if followed.subscription is not None and not has_dropped:
             self._acknowledge(followed)
-            self._state(followed, *followed.leader_state)
+            self._apply_leader_state(followed)
         elif followed in self._unwritten:
             del self._unwritten[followed]
             self._ask(followed)

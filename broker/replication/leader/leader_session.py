@@ -129,7 +129,7 @@ class LeaderSession:
         self._now_ms = self._clock.now_ms()
         for kind, number, body in frames.iter_frames(message):
             if kind == frames.ACKNOWLEDGE:
-                self._acknowledged(number, *frames.OFFSET_BODY.unpack(body))
+                self._acknowledged(number, frames.acknowledged_offset(body))
             elif kind == frames.SUBSCRIBE:
                 self._subscribe(number, frames.decode_subscribe(body))
             elif number in self._subscriptions:  # otherwise the frame is late

@@ -166,6 +166,13 @@ def acknowledgement(subscription: int, log_end: int) -> bytes:
     return _ACKNOWLEDGEMENT.pack(ACKNOWLEDGE, subscription, OFFSET_BODY.size, log_end)
 
 
+def acknowledged_offset(body: Buffer) -> int:
+    """Decode the body of ACKNOWLEDGE, and ignore trailing fields."""
+    if len(body) < OFFSET_BODY.size:
+        raise DecodeError(f"a frame body of {len(body)} bytes where {OFFSET_BODY.size} are due")
+    return int.from_bytes(body[: OFFSET_BODY.size], signed=True)
+
+
 def state(subscription: int, high_watermark: int, deleted_below: int) -> bytes:
     return _STATE.pack(STATE, subscription, STATE_BODY.size, high_watermark, deleted_below)
 

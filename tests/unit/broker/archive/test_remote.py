@@ -31,7 +31,7 @@ from tests.support.in_loop import in_loop, turns
 from tests.support.shares.share_broker import ShareBroker, Worker, acquired
 from tests.support.shares.share_brokers import id_of, share_brokers
 from tests.support.storage.disk import batch, marker, replicated
-from tests.unit.broker.replication.replication_support import TOPIC_ID, lead, make_logs
+from tests.unit.broker.replication.replication_support import TOPIC_ID, lead, make_logs, replicate
 
 RETRY = ErrorCode.REPLICA_NOT_AVAILABLE
 EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED, EARLIEST_PENDING = -2, -3, -4, -5, -6
@@ -205,7 +205,7 @@ async def test_a_follower_needs_no_manifest_to_copy_its_leader() -> None:
     follower = broker.partition(leader_id=2, replicas=(1, 2))
     followed = FollowedPartition(follower, Backoff(0, 0))
     followed.reset(20)
-    assert followed.append(20, replicated(batch(), batch(), base_offset=20), 22, 20)
+    replicate(follower, 20, replicated(batch(), batch(), base_offset=20), 22, 20)
     assert await broker.read_all(20, 22) == [20, 21]
     assert (await broker.fetch(0, max_wait_ms=0)).error_code == RETRY
     broker.read_manifest()
@@ -248,7 +248,7 @@ async def test_gaps_of_earlier_compaction_are_skipped() -> None:
     log, offsets = partition.usable_log, [0, 5, 6, 20, 21, 40, 41]
     for offset in offsets:
         log.append_as_follower(replicated(batch(timestamp_ms=offset), base_offset=offset))
-    FollowedPartition(partition, Backoff(0, 0)).apply_leader_state(42, 0)
+    partition.run(partition.machine.on_leader_state(42, 42))
     await broker.upload(partition)
     log.advance_log_start(30)
     for offset in range(42):

@@ -4,24 +4,30 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from itertools import count
 from types import SimpleNamespace
 
 from broker.common.internal.stream import StreamClosed
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.compaction import CompactionContext
 from broker.replication.feed import TailBudget
+from broker.replication.follower.followed_partition import FollowedPartition
+from broker.replication.follower.follower_session import FollowerSession
 from broker.replication.interfaces import LeadershipChange
 from broker.replication.leader.cold_reads import Done, SliceReader
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
+from broker.replication.settings import ReplicationSettings
 from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.isr import IsrChange
 from broker.replication.state.partition_machine import PartitionMachine
 from broker.replication.state.progress import BrokerView, PartitionView
+from broker.replication.stream import frames
 from broker.replication.stream.transport import ReplicaStream
 from broker.replication.throttle import Throttle
 from broker.replication.without_archive import NoRemoteTier
 from controller.rules import rules_of
+from ottla.core.backoff import Backoff
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -319,3 +325,28 @@ def read_recent(partition, offset, *, leader_epoch=-1, committed_only=False, may
     position = SimpleNamespace(fetch_offset=offset, current_leader_epoch=leader_epoch)
     options = SimpleNamespace(committed_only=committed_only, may_follow=may_follow)
     return partition.read_recent(position, options, 999)
+
+
+def replicate(
+    partition: Partition,
+    position: int,
+    batches: memoryview,
+    high_watermark: int,
+    deleted_below: int,
+) -> None:
+    """Pass one DATA frame to a follower, which needs no leader for that."""
+    session = FollowerSession(
+        1,
+        broker_epoch=lambda: None,
+        settings=ReplicationSettings(partition.machine.node_id, "cluster"),
+        clock=partition.host.clock,
+        wake=lambda: None,
+        requests=count(1),
+        elsewhere=lambda _: None,
+        throttle=Throttle(1 << 60),
+    )
+    followed = FollowedPartition(partition, Backoff(0, 0))
+    followed.subscription = 1
+    session._followed[partition.topic_id, partition.index] = session._streaming[1] = followed
+    header = frames.data_header(1, position, high_watermark, deleted_below, len(batches))
+    session.receive(header + batches)
