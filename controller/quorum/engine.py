@@ -85,6 +85,8 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self._submitted: deque[tuple[list[bytes], Callable[[Outcome], None]]] = deque()
         self._waiting: dict[int, tuple[int, Callable[[Outcome], None]]] = {}
         self._backlog = False
+        self._confirmed: tuple[Node, int, int] | None = None
+        self._confirm_again_at = float("-inf")
         self._heard_commit_index: int | None = None
         self._directories: dict[int, Uuid] = {}  # of connected nodes
         applied = snapshots.recover(journal, state)
@@ -316,7 +318,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
             self._SyncObj__setCurrentTerm(term, None)
         now = library.now()
         if self._SyncObj__raftLeader == node:
-            self._note_gap(self._elections.leader_silence(now), now)
+            self._note_gap(self._elections.leader_silence(now), now, heartbeats=1)
         if not self._SyncObj__transferInProgress:
             self._SyncObj__raftElectionDeadline = now + self._SyncObj__generateRaftTimeout()
             self._elections.end()
@@ -355,8 +357,20 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
                 self._add_entry(*entry)
             break
         end = previous + len(entries)  # up to here, this log is known to equal the leader's
-        self._acknowledge(node, end + 1, success=True)
+        self._confirm(node, end, is_heartbeat=not entries)
         self._advance_commit(min(message["commit_index"], end))
+
+    def _confirm(self, node: Node, end: int, *, is_heartbeat: bool) -> None:
+        """Tell the leader that the logs match up to `end`.
+
+        The leader waits twice as long for a response as a follower waits for a heartbeat. Only
+        every second punctual heartbeat therefore gets the same response again.
+        """
+        now, response = library.now(), (node, self._SyncObj__raftCurrentTerm, end)
+        if not is_heartbeat or response != self._confirmed or now >= self._confirm_again_at:
+            self._confirmed = response
+            self._confirm_again_at = now + 1.5 * self._timings.heartbeat_ms / 1000
+            self._acknowledge(node, end + 1, success=True)
 
     def _check_uncommitted(self, index: int) -> None:
         if index <= self.raftCommitIndex:
@@ -391,7 +405,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         if node not in matched:
             return  # removed meanwhile
         now = library.now()
-        self._note_gap(now - self._SyncObj__lastResponseTime[node], now)
+        self._note_gap(now - self._SyncObj__lastResponseTime[node], now, heartbeats=2)
         self._SyncObj__lastResponseTime[node] = now
         following: dict[Node, int] = self._SyncObj__raftNextIndex
         next_index = min(message["next_node_idx"], self._last_index() + 1)
@@ -423,10 +437,11 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
 
     # Elections
 
-    def _note_gap(self, seconds: float, now: float) -> None:
-        """Learn from the time between two heartbeats of the leader, or two responses of a voter."""
+    def _note_gap(self, seconds: float, now: float, *, heartbeats: int) -> None:
+        """Learn from the time between two heartbeats of the leader, or two responses of a voter.
+        It should last so many `heartbeats`."""
         timings = self._timings
-        self._elections.note_delay(seconds - timings.heartbeat_ms / 1000, now)
+        self._elections.note_delay(seconds - heartbeats * timings.heartbeat_ms / 1000, now)
         slowness = self._elections.slowness(now)
         self.conf.leaderFallbackTimeout = slowness * timings.leader_fallback_ms / 1000
 

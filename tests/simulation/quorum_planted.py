@@ -129,16 +129,16 @@ PLANTED = (
     PlantedFault(
         "a voter with an empty disk votes",
         ((Members, "is_meant", lambda *_: True), (Members, "fault_of", _any_disk)),
-        12,
+        60,
         "duplicates",
-        known_seed=2,
+        known_seed=53,
     ),
     PlantedFault(
         "a set of voters holds on after its entry is gone",
         ((GuardedSyncObj, "_truncate_from", _truncate_entries_alone),),
-        12,
+        20,
         "changes",
-        known_seed=11,
+        known_seed=17,
     ),
 )
 

@@ -25,6 +25,17 @@ def test_only_timers_cause_turns(clock: Clock) -> None:
     assert len(turns) <= 3 * 22  # a second has 13 heartbeats, and a follower wakes up 4 times
 
 
+def test_a_follower_responds_to_every_second_heartbeat(clock: Clock) -> None:
+    simulation = idle_quorum(clock)
+    leader = simulation.leader().running
+    follower_id = next(one for one in simulation.voters if one != leader.leader_id())
+    heard_at, until = set(), clock.seconds + 3
+    while clock.seconds < until:
+        simulation.step()
+        heard_at.add(leader.heard_at(follower_id))
+    assert 15 <= len(heard_at) <= 24  # of 40 heartbeats
+
+
 def test_no_follower_sleeps_beyond_its_election_time(clock: Clock) -> None:
     """TiKV issue 8216: followers that had skipped ticks were late to replace a dead leader."""
     simulation = idle_quorum(clock)
