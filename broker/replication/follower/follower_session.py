@@ -113,6 +113,8 @@ class FollowerSession:
         self._out: list[bytes] = []
         self._writer: DirectoryWriter | None = None
         """That of the last append."""
+        self._timestamp_ms = 0
+        """The wall time of all appends of one message."""
         self.is_heard = False
         """Each message from the leader sets this and `heard_ms`."""
         self.heard_ms = self._sent_ms = clock.now_ms()
@@ -167,6 +169,7 @@ class FollowerSession:
         """Handle a message from the leader. Raises DecodeError on a protocol violation."""
         self.is_heard = True
         self.heard_ms = self._clock.now_ms()
+        self._timestamp_ms = self._clock.timestamp_ms()
         for kind, number, body in frames.iter_frames(message):
             if kind == frames.DATA and number in self._streaming:
                 self._data(self._streaming[number], body)
@@ -227,7 +230,7 @@ class FollowerSession:
     def _append(self, followed: FollowedPartition, log: Log, batches: memoryview) -> None:
         partition, position = followed.partition, log.log_end_offset
         try:
-            log.append_as_follower(batches)
+            log.append_as_follower(batches, self._timestamp_ms)
         except ProtocolError as error:
             followed.note_refused(log, position, error)
             raise

@@ -12,6 +12,7 @@ import contextlib
 import logging
 import random
 from collections.abc import Callable, Iterator
+from functools import partial
 
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 
@@ -25,7 +26,7 @@ from broker.generated.replication_pb2 import (
 from broker.replication.follower.follower_session import FollowerSession, PartitionKey
 from broker.replication.replica import Replica
 from broker.replication.settings import ReplicationSettings
-from broker.replication.stream.sender import Sender, next_tick
+from broker.replication.stream.sender import Sender, run_ticks
 from broker.replication.stream.transport import PROTOCOL_VERSION, Dial, ReplicaStream
 from broker.replication.throttle import Throttle
 from ottla.core.backoff import Backoff
@@ -223,25 +224,26 @@ class FollowerStream:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(sender.run(session.next_message))
-                group.create_task(self._tick(session))
+                self._used_ms = self._clock.now_ms()
+                group.create_task(run_ticks(partial(self._tick, session), self._tick_ms(session)))
                 await stream.read_each(session.receive)
         except* (StreamClosed, DecodeError) as ended:
             reason = "; ".join(str(error) for error in ended.exceptions)
         raise StreamClosed(reason)
 
-    async def _tick(self, session: FollowerSession) -> None:
-        settings = self._settings
-        self._used_ms = self._clock.now_ms()
-        while True:
-            await next_tick(settings.retry_ms if session.paused else 100)
-            now_ms = self._clock.now_ms()
-            session.on_tick(now_ms)
-            if now_ms - session.heard_ms > SILENT_KEEPALIVES_MAX * settings.keepalive_ms:
-                raise StreamClosed("the leader is silent")
-            if self._partitions:
-                self._used_ms = now_ms
-            elif now_ms - self._used_ms > settings.idle_ms_max:
-                raise StreamClosed("nothing is to be followed")
+    def _tick(self, session: FollowerSession) -> int:
+        now_ms = self._clock.now_ms()
+        session.on_tick(now_ms)
+        if now_ms - session.heard_ms > SILENT_KEEPALIVES_MAX * self._settings.keepalive_ms:
+            raise StreamClosed("the leader is silent")
+        if self._partitions:
+            self._used_ms = now_ms
+        elif now_ms - self._used_ms > self._settings.idle_ms_max:
+            raise StreamClosed("nothing is to be followed")
+        return self._tick_ms(session)
+
+    def _tick_ms(self, session: FollowerSession) -> int:
+        return self._settings.retry_ms if session.paused else 100
 
 
 class FollowerStreams:

@@ -122,7 +122,8 @@ class PeerWatch:
         due = self._take_settled_leaderships()
         if has_leader_news or has_follower_news:
             due = [*self._partitions]
-        await for_each(due, self._report)
+        if due:
+            await for_each(due, self._report)
 
     def _note_registrations(self) -> None:
         before = self._broker_epochs

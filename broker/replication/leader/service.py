@@ -32,7 +32,7 @@ from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.leader.send_queue import ARRIVAL_MS_MAX
 from broker.replication.replica import Replica
 from broker.replication.settings import ReplicationSettings
-from broker.replication.stream.sender import Sender, next_tick
+from broker.replication.stream.sender import Sender, run_ticks
 from broker.replication.stream.transport import (
     METHOD,
     PROTOCOL_VERSION,
@@ -154,7 +154,7 @@ class ReplicationService:
             async with asyncio.TaskGroup() as group:
                 group.create_task(sender.run(session.next_message))
                 group.create_task(_end_when(is_closed))
-                group.create_task(self._tick(session))
+                group.create_task(run_ticks(partial(self._tick, session), settings.heartbeat_ms))
                 await stream.read_each(session.receive)
         except* StreamClosed as closed:
             logger.info("the stream of broker %d ended: %s", hello.follower_id, _first(closed))
@@ -228,10 +228,9 @@ class ReplicationService:
         await stream.write(welcome.SerializeToString())
         return hello
 
-    async def _tick(self, session: LeaderSession) -> None:
-        while True:
-            await next_tick(self._settings.heartbeat_ms)
-            session.on_tick(self._clock.now_ms())
+    def _tick(self, session: LeaderSession) -> int:
+        session.on_tick(self._clock.now_ms())
+        return self._settings.heartbeat_ms
 
 
 async def _end_when(is_closed: asyncio.Event) -> None:

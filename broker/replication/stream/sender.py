@@ -71,10 +71,30 @@ class Sender:
             self._unsent = self._loop.create_future()
 
 
-async def next_tick(period_ms: int) -> None:
-    """Sleep until the clock reaches the next multiple of `period_ms`.
+async def run_ticks(tick: Callable[[], int], period_ms: int) -> None:
+    """Call `tick` until it raises or the task is cancelled. It returns the next period.
 
-    Streams with the same period then share one wake-up of the event loop.
+    Each call comes when the clock reaches a multiple of the period, so streams with the same period
+    share one wake-up of the event loop. A timer costs a fraction of a task that sleeps.
     """
-    now_ms = asyncio.get_running_loop().time() * 1000
-    await asyncio.sleep((period_ms - (now_ms + _EARLY_MS) % period_ms + _EARLY_MS) / 1000)
+    loop = asyncio.get_running_loop()
+    failed: asyncio.Future[None] = loop.create_future()
+    timer: asyncio.TimerHandle
+
+    def plan(period_ms: int) -> asyncio.TimerHandle:
+        delay_ms = period_ms - (loop.time() * 1000 + _EARLY_MS) % period_ms + _EARLY_MS
+        return loop.call_later(delay_ms / 1000, on_timer)
+
+    def on_timer() -> None:
+        nonlocal timer
+        try:
+            if not failed.cancelled():
+                timer = plan(tick())
+        except Exception as error:
+            failed.set_exception(error)
+
+    timer = plan(period_ms)
+    try:
+        await failed
+    finally:
+        timer.cancel()
