@@ -61,6 +61,8 @@ class Leases:
         self._delays: defaultdict[int, _Delays] = defaultdict(_Delays)
         """They outlive a lease, so that a slow broker is not fenced again and again."""
         self._own_delay = UsualDelay()
+        self._safe_until_ms = 0
+        """No lease expires before this time."""
 
     def renew(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """Renew the lease after a message. Messages of an older incarnation do not count."""
@@ -72,6 +74,7 @@ class Leases:
             self._delays[broker_id].of_heartbeats.note(late_ms, now_ms)
             self.pong(broker_id, broker_epoch, now_ms)
         self._leases[broker_id] = _Lease(broker_epoch, now_ms, now_ms)
+        self._safe_until_ms = min(self._safe_until_ms, now_ms + self._lease_ms)
 
     def end(self, broker_id: int) -> None:
         """Remove the lease of a broker that is fenced."""
@@ -99,6 +102,7 @@ class Leases:
         """The broker was pinged, and must respond."""
         if (lease := self._leases.get(broker_id)) is not None:
             lease.pinged_at_ms = now_ms
+            self._safe_until_ms = min(self._safe_until_ms, now_ms + self._ping_ms)
 
     def pong(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """The broker responded to a ping."""
@@ -131,6 +135,9 @@ class Leases:
 
     def expired(self, now_ms: int) -> list[tuple[int, int, Expiry]]:
         """(broker id, broker epoch, why) of the expired leases. They stay until `end`."""
+        if now_ms < self._safe_until_ms:
+            return []
+        self._safe_until_ms = min(map(self._earliest_end_ms, self._leases.values()), default=now_ms)
         found = []
         for broker_id, lease in self._leases.items():
             delays = self._delays[broker_id]
@@ -139,6 +146,12 @@ class Leases:
             elif self._is_over(lease.pinged_at_ms, self._ping_ms, delays.of_pongs, now_ms):
                 found.append((broker_id, lease.broker_epoch, Expiry.NO_PONG))
         return found
+
+    def _earliest_end_ms(self, lease: _Lease) -> int:
+        end_ms = lease.renewed_at_ms + self._lease_ms
+        if lease.pinged_at_ms is None:
+            return end_ms
+        return min(end_ms, lease.pinged_at_ms + self._ping_ms)
 
     def _is_over(self, since_ms: int | None, least_ms: int, delay: UsualDelay, now_ms: int) -> bool:
         if since_ms is None or now_ms - since_ms < least_ms:

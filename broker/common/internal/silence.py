@@ -61,13 +61,16 @@ class SilenceWatch:
             self._delay.note(self._silent_ms - KEEPALIVE_MS, self._now_ms)
         self._silent_ms = 0 if self.heard else self._silent_ms + TICK_MS
         self.heard = False
-        ping_ms = self._delay.timeout_ms(self._now_ms, PING_MS_MAX, _SLOW_PING_MS_MAX)
-        if self._silent_ms >= KEEPALIVE_MS + ping_ms:
+        if self._silent_ms > KEEPALIVE_MS and self._is_ping_overdue():
             self._give_up()
             return
         if self._silent_ms == KEEPALIVE_MS:
             self._ping()
         self.start()
+
+    def _is_ping_overdue(self) -> bool:
+        ping_ms = self._delay.timeout_ms(self._now_ms, PING_MS_MAX, _SLOW_PING_MS_MAX)
+        return self._silent_ms >= KEEPALIVE_MS + ping_ms
 
 
 def set_socket_options(channel: socket.socket | None) -> None:

@@ -10,8 +10,8 @@ an *entry*. At `ottla.producer.state.max.entries` the broker does two things:
 2. If that frees too little, it refuses batches that would add an entry, with an error after which
    clients retry. Producers that a partition knows continue. KIP-936 also delays only new producers.
 
-The entries are counted once a second, so those of one second can exceed the limit. Followers refuse
-nothing.
+Near the limit, the entries are counted once a second, so those of one second can exceed it.
+Followers refuse nothing.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 COUNT_MS: Final = 1_000
-_PARTITIONS_PER_COUNT: Final = 500
+_COUNT_MS_MAX: Final = 10_000
 _GROWTH_PER_COUNT_MAX: Final = 50_000
-"""A broker with more partitions counts less often, while it cannot reach the limit meanwhile."""
+"""A broker counts less often while it cannot reach the limit meanwhile."""
 _ENTRIES_PER_PAUSE_MS: Final = 50
 """A search for idle entries that freed too little is followed by a pause: 10 s for 500,000."""
 REPORTED_MS: Final = 15 * 60_000
@@ -73,11 +73,8 @@ class ProducerLimit:
     async def run(self) -> None:
         """Enforce the limit until cancelled."""
         while True:
-            times = min(
-                len(self._partitions()) // _PARTITIONS_PER_COUNT,
-                (self.entries_max - self.entries) // _GROWTH_PER_COUNT_MAX,
-            )
-            await asyncio.sleep(max(times, 1) * COUNT_MS / 1000)
+            times = (self.entries_max - self.entries) // _GROWTH_PER_COUNT_MAX
+            await asyncio.sleep(min(max(times, 1) * COUNT_MS, _COUNT_MS_MAX) / 1000)
             await self.enforce()
 
     def check(self, partition: Partition, batch: memoryview) -> None:
