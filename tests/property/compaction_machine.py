@@ -238,4 +238,4 @@ class CompactionMachine(RuleBasedStateMachine):
                 asyncio.run(one.compact_one())
             assert not asyncio.run(one.compact_one())
             self.agrees_with_the_model()
-            assert CommittedLogs(self.disk).logs() == [self.log]
+            assert CommittedLogs(self.disk).compacted_logs() == [self.log]

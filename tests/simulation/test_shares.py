@@ -17,7 +17,7 @@ QUICKLY_FOUND = [planted for planted in SHARE_PLANTED if planted.seeds <= SEEDS_
 
 
 def test_the_invariants_hold_whatever_fails() -> None:
-    report, failed = run_many(range(SHARED_FROM, SHARED_FROM + 4), JOBS)
+    report, failed = run_many(range(SHARED_FROM, SHARED_FROM + 6), JOBS)
     assert not failed, [(outcome.seed, outcome.violation) for outcome in failed]
     assert report.counts["share verdicts confirmed"] >= 1_000
     for reason in ("after a release", "after an expiry", "after a failover"):

@@ -60,7 +60,7 @@ _HARMLESS = "one replica's files cannot harm another replica"
 
 
 def _planted(name: str, rule: str, broken: Callable[[], list[Patch]], case: str) -> Planted:
-    return Planted(f"files: {name}", rule, broken, 1, lambda _: settings_for(Case.parse(case)))
+    return Planted(f"files: {name}", rule, broken, 4, lambda _: settings_for(Case.parse(case)))
 
 
 FILES_PLANTED = (

@@ -134,10 +134,8 @@ def failed_write_confirmed() -> list[Patch]:
 
 
 def confirmed_before_the_commit() -> list[Patch]:
-    def answer(real: Any, self: Shard[Any], answers: Any) -> None:
-        tail, self.tail = self.tail, 0
-        real(self, answers)
-        self.tail = tail
+    def answer(real: Any, self: Shard[Any], responses: Any, seen_offset: int) -> None:
+        real(self, responses, 0)
 
     return _around(Shard, "_respond", answer)
 
