@@ -42,7 +42,6 @@ from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP, walk_records
 from storage.config import LogConfig, TimestampType
 from storage.log.validation import CHECKED_BYTES_MAX, check_size, needs_records, validate_batch
-from storage.log.validation import needs_preparing as needs_preparing
 from storage.runtime.threads import codecs, unpacked
 
 _COMPRESSED_BYTES_MAX = 8 << 10

@@ -46,7 +46,8 @@ from ottla.protocol.messages.produce_response import (
     TopicProduceResponse,
 )
 from ottla.record.batch import ATTRIBUTES_POSITION, HEADER_SIZE, TRANSACTIONAL_BIT, read_header
-from storage.log.message_rules import Prepared, needs_preparing, prepare
+from storage.log.message_rules import Prepared, prepare
+from storage.log.validation import needs_preparing
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
