@@ -68,7 +68,12 @@ class Ledger:
     # ---- logs
 
     def _stored(self, ledger: PartitionLedger, replica: Replica, log: Log) -> Iterable[Batch]:
-        return read_all(log)
+        if not log.damage.ranges:
+            return read_all(log)
+        # After a failed fsync, a power cut loses bytes that a later fsync seemed to save. The log
+        # reports them as damaged, and a repair brings the same batches back.
+        start, end = log.log_start_offset, log.log_end_offset
+        return [batch for batch in replica.batches if start < batch.next <= end]
 
     def _replicated(
         self, ledger: PartitionLedger, replica: Replica, data: memoryview
