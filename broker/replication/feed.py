@@ -35,6 +35,7 @@ _OVERHEAD_BYTES = 350
 _BATCH_START = struct.Struct(">qi9xhi")  # base offset, length, attributes, last offset delta
 _LENGTH_OVERHEAD = 12
 _EXPIRED_MAX = 64
+_NOT_CACHED = (-1, b"", 0)
 _position_of = attrgetter("position")
 _next_offset_in = itemgetter(1)
 
@@ -107,6 +108,9 @@ class RecentBatches:
         Return None if a batch is not cached or has expired, if their total size exceeds
         `bytes_max`, or if there are more than RECENT_READ_MAX batches.
         """
+        next_offset, batch, expires_ms = self._batches.get(offset, _NOT_CACHED)
+        if next_offset == end_offset:  # a consumer that keeps up
+            return batch if len(batch) <= bytes_max and now_ms <= expires_ms else None
         found: list[bytes] = []
         while offset in self._batches and len(found) < RECENT_READ_MAX:
             offset, batch, expires_ms = self._batches[offset]

@@ -148,12 +148,8 @@ class FetchSessionCache:
     ) -> FetchSession:
         """Begin an incremental request. The errors of `context` change nothing."""
         session = self._sessions.get(session_id)
-        if session is None:
-            raise ProtocolError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
-        if session.by_topic_id != by_topic_id:
-            raise ProtocolError(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
-        if session.epoch != session_epoch:
-            raise ProtocolError(ErrorCode.INVALID_FETCH_SESSION_EPOCH)
+        if session is None or session.by_topic_id != by_topic_id or session.epoch != session_epoch:
+            raise ProtocolError(_mismatch(session, by_topic_id))
         session.epoch = session.epoch + 1 if session.epoch < _EPOCH_MAX else 1
         session.used_ms = now_ms
         self._open.move_to_end(session)
@@ -309,3 +305,11 @@ class FetchSessionCache:
             self._holders.discard(session.session_id)
             self._partitions.add(session.owner, -len(session.partitions))
             session.session_id, session.is_closed = NO_SESSION, True
+
+
+def _mismatch(session: FetchSession | None, by_topic_id: bool) -> ErrorCode:
+    if session is None:
+        return ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+    if session.by_topic_id != by_topic_id:
+        return ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR
+    return ErrorCode.INVALID_FETCH_SESSION_EPOCH

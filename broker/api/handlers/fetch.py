@@ -188,8 +188,7 @@ class Fetch:
         self._version = context.api_version
         self._listener_name = context.session.listener_name
         self.fetched = fetched
-        now_ms = services.clock.now_ms()
-        self.max_wait_ms = context.session.limit_wait_ms(request.max_wait_ms, now_ms)
+        self.max_wait_ms = self._reader.wait_ms(services.clock.now_ms())
         self.min_bytes = self._reader.min_bytes
 
     def read(self, requested: FetchedPartition, bytes_max: int, at_least_one: bool) -> Read:

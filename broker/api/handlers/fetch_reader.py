@@ -41,6 +41,7 @@ class Reader:
         self._session = context.session
         self._version = context.api_version
         self.generation = resolved.generation
+        self.expires = context.session.expires_ms is not None
         self.key = self.current_key()
         self.committed_only = options.isolation_level == 1
         self.may_follow = context.api_version >= FROM_FOLLOWERS
@@ -67,9 +68,12 @@ class Reader:
     def current_key(self) -> Hashable:
         return key_of(self.services, self._session, self._version, self.options)
 
+    def wait_ms(self, now_ms: int) -> int:
+        return self._session.limit_wait_ms(self.options.max_wait_ms, now_ms)
+
     def limits(self) -> tuple[object, ...]:
         """What the checked mode compares."""
-        return self.key, self.rack, self.bytes_max, self.quota_client
+        return self.key, self.expires, self.rack, self.bytes_max, self.quota_client
 
     def may_read(self, topic: str) -> bool:
         return self.services.authorizer.allows(self._session, READ.operation, READ.resource, topic)

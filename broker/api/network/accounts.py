@@ -2,8 +2,9 @@
 
 A request is *in flight* from its dispatch until its response is passed to the writer. Only requests
 that have to wait are counted, since the response to any other is ready before the next request is
-read. The bytes of a frame that is larger than a pooled buffer are counted before its buffer is
-allocated. A thousand clients that each announce 100 MB therefore cannot exhaust the memory.
+read. Nor is a small request that waits alone on its connection. The bytes of a frame that is larger
+than a pooled buffer are counted before its buffer is allocated. A thousand clients that each
+announce 100 MB therefore cannot exhaust the memory.
 """
 
 from __future__ import annotations

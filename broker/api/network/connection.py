@@ -75,6 +75,8 @@ _DECODED_TIMES: Final = 32
 _DECODED_BYTES_MAX: Final = 32 * MIB
 """The objects of a request without records, and of its response, are larger than its frame."""
 _SLOT_BYTES: Final = 2 * 1024
+_UNCOUNTED_BYTES_MAX: Final = 4 * 1024
+"""A request of this size that waits alone is in no account. The limit of connections bounds it."""
 
 _LAST_RESPONSE_MS: Final = 100
 """The time between the response to a failed authentication and the end of the connection. Some
@@ -173,7 +175,7 @@ class Connection(asyncio.BufferedProtocol):
         self._large_account = self._account
         self._received_bytes = 0  # since the connection last let the others run
         self._out = bytearray()  # encoded responses, until the end of a round
-        self._has_unsent = False  # whether the writer may hold bytes
+        self._is_backed_up = False  # the peer has too many responses to receive
         self._is_reading = True
         self._is_serving = False  # a write inside a round may call `_serve` again
         self._is_queued_for_capacity = False
@@ -318,6 +320,12 @@ class Connection(asyncio.BufferedProtocol):
         return not self._slots and (self._writer is None or self._writer.is_empty)
 
     @property
+    def uncounted_bytes(self) -> int:
+        """The size of the waiting request that is in no account, or 0."""
+        is_uncounted = self._slots and self._slots[0].account is None
+        return self._slots[0].request_bytes if is_uncounted else 0
+
+    @property
     def has_partial_frame(self) -> bool:
         return self._frames.pending_bytes > 0
 
@@ -394,8 +402,7 @@ class Connection(asyncio.BufferedProtocol):
     def hold(self, delay_ms: int) -> None:
         """Serve nothing, and close after `delay_ms`."""
         self._is_ending = True
-        if self._transport is not None:
-            self._transport.pause_reading()
+        self._set_reading(False)
         self._loop.call_later(delay_ms / 1000, self.abort)
 
     def displace(self) -> None:
@@ -447,15 +454,13 @@ class Connection(asyncio.BufferedProtocol):
 
     def _serve_frame(self, start: int, end: int) -> bool:
         """Whether the connection may serve the next frame."""
-        session, view, is_queued = self._session, self._frames.view, bool(self._slots)
+        session = self._session
         if session.expires_ms is not None or (self._sasl and not self._has_logged_in(self._sasl)):
             exchange = self._dispatch_guarded(start, end)
             if exchange is None:
                 return False
         else:
-            exchange = self._dispatch(
-                session, view, start, end, is_for_wire=True, is_queued=is_queued
-            )
+            exchange = self._dispatch(session, self._frames.view, start, end, len(self._slots))
         if exchange.throttle_ms:
             self._mute.extend(exchange.throttle_ms)
         if exchange.is_done and not self._slots:
@@ -500,9 +505,7 @@ class Connection(asyncio.BufferedProtocol):
                 # The delay slows down a client that connects again at once.
                 self._end_later(reason, sasl.listener.failure_delay_ms)
                 return None
-        return self._dispatch(
-            self._session, view, start, end, is_for_wire=True, is_queued=bool(self._slots)
-        )
+        return self._dispatch(self._session, view, start, end, len(self._slots))
 
     def _append_response(self, exchange: Exchange) -> None:
         """Encode a response whose turn it is."""
@@ -538,7 +541,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def _note_unsent(self, *, has_sent: bool = False) -> None:
         if self._writer is not None:
-            self._has_unsent = not self._writer.is_empty
+            self._is_backed_up = self._writer.unsent_bytes > self._limits.unsent_bytes_max
             self._host.unsent.note(self, self._writer.held_bytes, has_sent=has_sent)
 
     def _on_sent(self) -> None:
@@ -547,14 +550,11 @@ class Connection(asyncio.BufferedProtocol):
 
     def _has_capacity(self) -> bool:
         """Whether one more request may be served. If not, `_resume` is called when it may."""
-        writer = self._writer
-        if writer is None or self._is_ending or self._mute.is_on or self._session.busy is not None:
+        if self._is_ending or self._mute.is_on or self._session.busy is not None:
             return False
         if self._sasl and not (self._has_logged_in(self._sasl) or self._may_continue(self._sasl)):
             return False
-        if self._has_unsent and writer.unsent_bytes > self._limits.unsent_bytes_max:
-            return False
-        return not self._slots or self._may_add_slot()
+        return not self._is_backed_up and (not self._slots or self._may_add_slot())
 
     def _may_add_slot(self) -> bool:
         limits = self._limits
@@ -665,10 +665,12 @@ class Connection(asyncio.BufferedProtocol):
                 exchange.request = None  # else a waiting produce would keep a large buffer
             exchange.wait_for(awaitable)
         exchange.on_done = self._on_response
-        exchange.account, exchange.request_bytes = self._account, request_bytes
+        exchange.request_bytes = request_bytes
+        if self._slots or request_bytes > _UNCOUNTED_BYTES_MAX:
+            exchange.account = self._account
+            self._account.enter(request_bytes)
+            self._slot_bytes += request_bytes
         self._slots.append(exchange)
-        self._slot_bytes += request_bytes
-        self._account.enter(request_bytes)
 
     def _start(self, awaitable: Awaitable[Any]) -> asyncio.Future[Any]:
         if not isinstance(awaitable, Coroutine):
@@ -688,24 +690,27 @@ class Connection(asyncio.BufferedProtocol):
             # Send at the end of this turn of the loop, since one advance of a high watermark
             # completes many requests.
             self._is_flush_scheduled = True
-            self._loop.call_soon(self._flush_slots)
+            self._loop.call_soon(self._flush_as_scheduled)
+
+    def _flush_as_scheduled(self) -> None:
+        self._is_flush_scheduled = False
+        self._flush_slots()
+        self._resume()
 
     def _flush_slots(self) -> None:
         """Send the responses whose turn has come."""
-        self._is_flush_scheduled = False
         transport, slots = self._transport, self._slots
         try:
             while slots and slots[0].is_done and transport and not transport.is_closing():
                 exchange = slots.popleft()
-                self._slot_bytes -= exchange.request_bytes
-                exchange.account.leave(exchange.request_bytes)
+                if exchange.account is not None:
+                    self._slot_bytes -= exchange.request_bytes
+                    _leave_account(exchange)
                 self._append_response(exchange)
         except Exception as error:
             self._drop_slots()
             self._end_after(error, "sending a response failed")
         self._flush()
-        if self._is_ending or not self._is_reading:
-            self._resume()
 
     def _drop_slots(self) -> None:
         """Discard the waiting responses: the peer is gone, or an earlier response has failed."""
@@ -735,4 +740,5 @@ class Connection(asyncio.BufferedProtocol):
 
 
 def _leave_account(exchange: Exchange) -> None:
-    exchange.account.leave(exchange.request_bytes)
+    if exchange.account is not None:
+        exchange.account.leave(exchange.request_bytes)

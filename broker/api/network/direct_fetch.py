@@ -95,7 +95,7 @@ class DirectFetch(Exchange):
         if (fetched := self._apply(request, len(body), now_ms)) is None:
             return False
         self._fetched = fetched
-        self._wait_ms = self.route.session.limit_wait_ms(request[0].max_wait_ms, now_ms)
+        self._wait_ms = reader.wait_ms(now_ms) if reader.expires else request[0].max_wait_ms
         fetched.waiters[self] = None
         self._is_due = self._wait_ms <= 0 or reader.min_bytes <= 0
         is_idle = not fetched.changed and fetched.reader == reader.key and not self._is_due
@@ -193,10 +193,8 @@ class DirectFetch(Exchange):
         news: _News = {}
         size = 0
         for one in partitions:
-            replica = one.replica
-            if one.reader != reader.key or reader.rack or checked.is_on:
-                replica = _resolve_replica(reader, one)
-            if replica is None:
+            is_resolved = one.reader == reader.key and not reader.rack and not checked.is_on
+            if (replica := one.replica if is_resolved else _resolve_replica(reader, one)) is None:
                 return None, 0
             found = replica.read_recent(one, reader, min(one.bytes_max, bytes_max - size))
             if found is None:

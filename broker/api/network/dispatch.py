@@ -163,15 +163,13 @@ class Dispatcher:
         frame: memoryview,
         start: int,
         end: int,
-        *,
-        is_for_wire: bool = False,
-        is_queued: bool = False,
+        waiting: int | None = None,
     ) -> Exchange:
         """Serve the request in ``frame[start:end]``, which is borrowed until this returns, and
         while the session is busy.
 
-        `is_for_wire`: the caller does not read the reply, but waits for `on_done` and encodes it.
-        `is_queued`: an earlier request of the connection has no response yet.
+        A connection passes `waiting`, the number of its earlier requests that have no response yet.
+        It does not read the reply, but waits for `on_done` and encodes it.
 
         Raises DecodeError or CloseConnection, with the reason, if the connection must be closed.
         """
@@ -182,9 +180,9 @@ class Dispatcher:
         if route is None or not route.matches(frame, start, end) or checked.is_on:
             route = self._resolve(session, kind, frame[start:end])
         body = frame[start + route.header_bytes : end]
-        if route.direct is not None and is_for_wire:
+        if route.direct is not None and waiting is not None:
             exchange: DirectProduce | DirectFetch = route.direct(route, correlation_id)
-            if self._serve_directly(exchange, body, is_queued):
+            if self._serve_directly(exchange, body, is_queued=waiting > 0):
                 return exchange
         return self._serve_decoded(Exchange(route, correlation_id), body)
 

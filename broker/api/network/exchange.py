@@ -119,9 +119,9 @@ class Exchange:
     """Whether the metrics have counted its error."""
     throttle_ms = 0
     """How long the client has to pause because of its quotas."""
-    account: OwnerAccount
-    request_bytes: int
-    """The connection sets these two if the response has to wait."""
+    account: OwnerAccount | None = None
+    request_bytes = 0
+    """The connection may set these two if the response has to wait."""
     _future: asyncio.Future[Any] | None = None
 
     def __init__(self, route: Route, correlation_id: int) -> None:

@@ -16,7 +16,7 @@ calls `next_frame()` until that returns None, and `settle()` at the end.
 from __future__ import annotations
 
 from struct import Struct
-from typing import Final, cast
+from typing import Final
 
 from broker.api.network.buffer_pool import BufferPool
 from broker.api.network.proxy_protocol import UNEXPECTED_HEADER, is_header
@@ -70,7 +70,7 @@ class FrameBuffer:
     def received(self, count: int) -> bool:
         """Return whether `writable()` had space for more."""
         if self.view is _NOTHING:
-            self.view, self._pool.spare = cast(memoryview, self._pool.spare), None
+            self.view, self._pool.spare = self._pool.spare or _NOTHING, None
         self._end += count
         return count < self.read_bytes_max and self._end < len(self.view)
 

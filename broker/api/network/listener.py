@@ -144,6 +144,11 @@ class Server:
     def connection_count(self) -> int:
         return len(self._connections)
 
+    def waiting(self) -> tuple[int, int]:
+        """The number and the bytes of waiting requests. Large frames count among the bytes."""
+        sizes = [size for one in self._connections if (size := one.uncounted_bytes)]
+        return self.account.requests + len(sizes), self.account.bytes + sum(sizes)
+
     def sessions(self) -> list[Session]:
         """The sessions of all open connections."""
         return [connection.session for connection in self._connections]

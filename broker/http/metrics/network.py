@@ -22,6 +22,7 @@ _HELP: Final = "Sent by clients (KIP-714)."
 
 def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
     dispatcher, account = server.dispatcher, server.account
+    waiting_requests, waiting_bytes = server.waiting()
     yield with_series(
         CounterMetricFamily(
             "ottla_requests", "Requests of clients, by API and version.", labels=["api", "version"]
@@ -53,10 +54,10 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
         dispatcher.unexpected_errors,
     )
     yield GaugeMetricFamily(
-        "ottla_requests_waiting", "Requests whose response has to wait.", account.requests
+        "ottla_requests_waiting", "Requests whose response has to wait.", waiting_requests
     )
     yield GaugeMetricFamily(
-        "ottla_requests_waiting_bytes", "Bytes of waiting requests and large frames.", account.bytes
+        "ottla_requests_waiting_bytes", "Bytes of waiting requests and large frames.", waiting_bytes
     )
     yield CounterMetricFamily(
         "ottla_backpressure_waits",

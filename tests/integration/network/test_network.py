@@ -544,10 +544,10 @@ def test_a_lost_connection_cancels_its_polls_and_lets_its_tasks_end() -> None:
             poll = handlers.waiting.pop(1)
             client.close()
             await async_wait_until(poll.cancelled)
-            await async_wait_until(lambda: server.account.requests == 1)
+            await async_wait_until(lambda: server.waiting()[0] == 1)
             handlers.coroutines_end.set()
             await async_wait_until(lambda: handlers.coroutines_done == 1)
-            await async_wait_until(lambda: server.account.requests == 0)
+            await async_wait_until(lambda: server.waiting() == (0, 0))
 
     run(test)
 
