@@ -16,6 +16,9 @@ from ottla.core.clock import Clock
 
 TURN_MS: Final = 2
 """The length of a slice. Work lets other tasks run after this long."""
+RESUMED_MS_MIN: Final = 0.25
+"""Work that has paused gets as long a slice as all else took in the last turn, from this length to
+TURN_MS. A small request needs about ten turns on three brokers, and waits for a slice in each."""
 RESUMED_MAX: Final = 4
 """How many pieces of short work, and of long work, continue in one turn."""
 SHORT_MS: Final = 20
@@ -54,6 +57,9 @@ class Turns:
         self._short: deque[asyncio.Future[float]] = deque()
         self._long: deque[asyncio.Future[float]] = deque()
         self._is_scheduled = False
+        self._worked = self.now if isinstance(loop, asyncio.BaseEventLoop) else time.thread_time
+        """Leaves out the time in which other processes have the core."""
+        self._slice_ends = 0.0
 
     def end_for_new_work(self) -> float:
         if self._new_work_ends is None:
@@ -82,11 +88,15 @@ class Turns:
             if on_paused_work is not None:
                 on_paused_work(False)
             return
+        now = self._worked()
+        others_ms = (now - self._slice_ends) * 1000
+        slice_ms = min(max(others_ms, RESUMED_MS_MIN), TURN_MS)
+        self._slice_ends = now + slice_ms / 1000
         for queue in queues:
             count = min(len(queue), RESUMED_MAX)
             for _ in range(count):
                 if not (future := queue.popleft()).done():
-                    future.set_result(TURN_MS / len(queues) / count)
+                    future.set_result(slice_ms / len(queues) / count)
         self.loop.call_soon(self._resume)  # after the tasks that have just been woken
 
 
