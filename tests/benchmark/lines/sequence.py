@@ -194,8 +194,11 @@ def _set_quota(config: dict[str, str]) -> None:
         admin.alter_quotas(QuotaEntity({"client-id": "ottla"}), rates)
 
 
-def count_step(cluster: CountedCluster, case: Case) -> Counts:
-    """The counts of one step. A quota stays in the cluster."""
+def count_step(cluster: CountedCluster, case: Case, rank: int = STEPS // 4) -> Counts:
+    """The counts of one step. A quota stays in the cluster.
+
+    Each function counts as in the step with this `rank`, where 0 has the fewest lines.
+    """
     if case.has_quota:
         _set_quota(cluster.target.config)
     cluster.target.provide([case.name], _PARTITIONS)
@@ -206,19 +209,17 @@ def count_step(cluster: CountedCluster, case: Case) -> Counts:
             steps = cluster.count_each(lambda: clients.run(1), STEPS)
             if sum(map(_has_imports, steps)) < STEPS // 4:
                 break
-    lines = _lower_quartiles([step.lines for step in steps])
-    return Counts(0, lines, _lower_quartiles([step.calls for step in steps]))
+    lines = _at_rank([step.lines for step in steps], rank)
+    return Counts(0, lines, _at_rank([step.calls for step in steps], rank))
 
 
 def _has_imports(step: Counts) -> bool:
     return any("importlib" in file for file, _ in step.lines)
 
 
-def _lower_quartiles(counters: list[Counter]) -> Counter:
-    quartiles = Counter()
-    for key in set().union(*counters):
-        quartiles[key] = sorted(one[key] for one in counters)[len(counters) // 4]
-    return quartiles
+def _at_rank(counters: list[Counter], rank: int) -> Counter:
+    keys = set().union(*counters)
+    return Counter({key: sorted(one[key] for one in counters)[rank] for key in keys})
 
 
 def main() -> None:
