@@ -42,7 +42,7 @@ _INDEX: Final = Struct(">i")
 _CLASSIC_PARTITION: Final = Struct(">iiq8xi")
 _FLEXIBLE_PARTITION: Final = Struct(">iiq12xix")
 _ANY: Final = re.compile(rb".*", re.DOTALL)
-_FLEXIBLE_PARTITIONS: Final = re.compile(rb"(?:.{16}\xff{4}.{12}\0)*+\0", re.DOTALL)
+_FLEXIBLE_PARTITIONS: Final = re.compile(rb"(?:.{16}\xff{4}.{12}\0)*\0", re.DOTALL)
 """The last fetched epoch is -1, and neither the partitions nor their topic have tagged fields."""
 _FLEXIBLE_INDEXES: Final = re.compile(rb".*\0", re.DOTALL)
 _RESPONSE_START: Final = Struct(">6xi")
