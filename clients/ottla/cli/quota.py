@@ -161,7 +161,8 @@ def _alter(
     if json_output:
         print_json({"entity": dict(entity.names), "changed": list(changes) if execute else []})
     elif execute:
-        say(visible(f"Changed {', '.join(changes)} for {entity}."))
+        verb = "Removed" if all(value is None for value in changes.values()) else "Changed"
+        say(visible(f"{verb} {', '.join(changes)} for {entity}."))
     else:
         say(visible(f"{', '.join(changes)} could be changed for {entity}."))
 

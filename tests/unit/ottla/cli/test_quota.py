@@ -54,6 +54,8 @@ def test_set_and_unset(ottla: CommandLine, calls: list[Any]) -> None:
         {"producer_byte_rate": 5, "request_percentage": 2.5},
     )
     assert done.lines == ["Changed producer_byte_rate, request_percentage for client 'c'."]
+    done = ottla("quota", "unset", "producer_byte_rate", "--client", "c")
+    assert done.lines == ["Removed producer_byte_rate for client 'c'."]
     done = ottla("quota", "unset", "producer_byte_rate", "--any-user", "--json")
     assert calls.pop() == (QuotaEntity({"user": None}), {"producer_byte_rate": None})
     assert done.json == {"entity": {"user": None}, "changed": ["producer_byte_rate"]}
