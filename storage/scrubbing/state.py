@@ -120,7 +120,10 @@ class ScrubState:
             f"the disk of {folder} keeps damaging data: {self.damage_count} places within "
             f"{DAMAGE_DAYS} days"
         )
-        remedy = f"check it with 'dmesg' and 'smartctl -a', and replace it, or else {way_out}"
+        remedy = (
+            "check it with 'dmesg' and 'smartctl -a', and replace it. If the disk is sound, for "
+            f"example because somebody has removed or replaced these files, {way_out}"
+        )
         return [Problem(ProblemKind.DISK_DAMAGES_DATA, cause, remedy)]
 
     def encode(self) -> bytes:
