@@ -116,6 +116,7 @@ class Dispatcher:
         self._authorizer = None if services.authorizer.allows_all else services.authorizer
         self.unexpected_errors = 0
         """How many handlers raised an unexpected exception. Each is a bug in Ottla."""
+        resolved.invalidate()  # a route refers to the rows of one dispatcher
 
     def note_login(self, session: Session) -> None:
         """The client of a new connection authenticated with its certificate."""
