@@ -26,7 +26,8 @@ def test_each_count_of_the_client_ports_has_its_series() -> None:
     )
     server = SimpleNamespace(
         dispatcher=dispatcher,
-        account=SimpleNamespace(requests=11, bytes=12, waits=13),
+        account=SimpleNamespace(waits=13),
+        waiting=lambda: (11, 12),
         connection_count=14,
         accepted=15,
         refused=16,
