@@ -295,8 +295,8 @@ PLANTED = (
         "older metadata accepted",
         "13: metadata never goes backwards",
         patches.older_metadata_accepted,
-        seeds=25,
-        known_seed=22,
+        seeds=30,
+        known_seed=26,
         settings=_while_joining("crash"),
     ),
     Planted(
