@@ -557,6 +557,8 @@ class Connection(asyncio.BufferedProtocol):
         return not self._is_backed_up and (not self._slots or self._may_add_slot())
 
     def _may_add_slot(self) -> bool:
+        if self._slots[0].account is None:  # it does not stay alone
+            self._count(self._slots[0])
         limits = self._limits
         if (
             len(self._slots) >= limits.connection_requests_max
@@ -667,10 +669,13 @@ class Connection(asyncio.BufferedProtocol):
         exchange.on_done = self._on_response
         exchange.request_bytes = request_bytes
         if self._slots or request_bytes > _UNCOUNTED_BYTES_MAX:
-            exchange.account = self._account
-            self._account.enter(request_bytes)
-            self._slot_bytes += request_bytes
+            self._count(exchange)
         self._slots.append(exchange)
+
+    def _count(self, exchange: Exchange) -> None:
+        exchange.account = self._account
+        self._account.enter(exchange.request_bytes)
+        self._slot_bytes += exchange.request_bytes
 
     def _start(self, awaitable: Awaitable[Any]) -> asyncio.Future[Any]:
         if not isinstance(awaitable, Coroutine):
