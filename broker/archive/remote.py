@@ -26,7 +26,7 @@ from storage.segments.epochs import LeaderEpochCache
 from storage.segments.transaction_index import AbortedTransaction
 
 if TYPE_CHECKING:
-    from broker.archive.continuity import Comparisons
+    from broker.archive.uploads.continuity import Comparisons
     from broker.archive.view import ArchiveView
     from broker.control.metadata_cache import MetadataCache
     from ottla.core.clock import Clock

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from broker.archive.manifests.retiring import retired_ids
 from broker.archive.membership import list_pins
-from broker.archive.retiring import retired_ids
 from controller.state import INTERNAL_TOPICS
 from ottla.core.backup import BackupStatus, RestorePoint
 from ottla.core.slicing import Work, paced

@@ -10,17 +10,17 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from broker.archive.continuity import Comparisons
-from broker.archive.coordinator import Cluster, Coordinator, coordinator_id
 from broker.archive.cuts import CATCH_UP_MS_MAX
-from broker.archive.early_uploads import EarlyUploads
-from broker.archive.maintenance import Maintenance
+from broker.archive.manifests.coordinator import Cluster, Coordinator, coordinator_id
+from broker.archive.manifests.maintenance import Maintenance
 from broker.archive.membership import ForeignArchive, OlderArchive, history_id
-from broker.archive.refill_transactions import Transactions, list_unfinished
-from broker.archive.refilling import Refills
+from broker.archive.refill.refill_transactions import Transactions, list_unfinished
+from broker.archive.refill.refilling import Refills
 from broker.archive.remote import RemoteTier
-from broker.archive.restoring import RestoreHost, Restorer
-from broker.archive.uploader import Commits, Uploader
+from broker.archive.restore.restoring import RestoreHost, Restorer
+from broker.archive.uploads.continuity import Comparisons
+from broker.archive.uploads.early_uploads import EarlyUploads
+from broker.archive.uploads.uploader import Commits, Uploader
 from broker.archive.view import ArchiveView
 from broker.generated import archiving_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError

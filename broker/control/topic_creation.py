@@ -25,7 +25,7 @@ NAMES_MAX: Final = 1_000
 """How many topics are created at once. Requests for more get LEADER_NOT_AVAILABLE."""
 
 Reserved = Callable[[Collection[str]], Awaitable[Collection[str]]]
-"""Returns those of the names that wait for a restore (broker/archive/reservations.py)."""
+"""Returns those of the names that wait for a restore (broker/archive/restore/reservations.py)."""
 
 
 class TopicCreation:

@@ -1,4 +1,4 @@
-"""What the coordinators do for the restore of a whole cluster (broker/archive/restoring.py).
+"""What the coordinators do to restore a whole cluster (broker/archive/restore/restoring.py).
 
 `__transaction_state` is not restored as a topic: this cluster may have its own, with open
 transactions and another number of partitions. Each coordinator reads the restore point's copy, and
@@ -35,7 +35,7 @@ logger = logging.getLogger(__name__)
 
 
 class RestoredCoordinators:
-    """Implements `broker.archive.outcomes.Coordinators`."""
+    """Implements `broker.archive.restore.outcomes.Coordinators`."""
 
     def __init__(
         self, node_id: int, groups: GroupCoordinator, transactions: TransactionCoordinator

@@ -318,8 +318,8 @@ class ReplicaManager:
         `must_wait` is called before a replica applies its partition's metadata. If it returns True,
         the replica is *suspended*: it rejects requests. Call `resume` to repeat the check.
 
-        broker/archive/refilling.py uses this so that a new leader first downloads the archived
-        records that are missing from the end of its log.
+        broker/archive/refill/refilling.py uses this so that a new leader first downloads the
+        archived records that are missing from the end of its log.
         """
         self._assigned.must_wait = must_wait
 

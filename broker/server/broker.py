@@ -327,7 +327,7 @@ class Broker:
         if settings.archive.url is None:
             self.link_services += (LinkService("Archiving", node_id, cluster_id, _no_archive),)
             return None
-        from broker.archive.restoring import RestoreHost
+        from broker.archive.restore.restoring import RestoreHost
         from broker.archive.service import Archive
         from broker.coordinators.restoring import RestoredCoordinators
         from storage.archive.stores import open_store

@@ -542,7 +542,7 @@ Global___TopicDefaults: _TypeAlias = TopicDefaults  # noqa: Y015
 
 @_typing.final
 class Term(_message.Message):
-    """Manifests that one process has committed in a row (broker/archive/ancestry.py)."""
+    """Manifests that one process has committed in a row (broker/archive/manifests/ancestry.py)."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -610,7 +610,7 @@ class Manifest(_message.Message):
 
     @_builtins.property
     def cluster_settings(self) -> Global___Location:
-        """Users, rights, quotas and settings (broker/archive/cluster_settings.py). May be absent."""
+        """Users, rights, quotas and settings (broker/archive/points/cluster_settings.py). May be absent."""
 
     @_builtins.property
     def retired_cluster_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import Notes
-from broker.archive.restore_plan import LEADER_EPOCH_MARGIN
+from broker.archive.restore.restore_plan import LEADER_EPOCH_MARGIN
 from broker.mirror.admin import Followed, NewMirror
 from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
 from broker.mirror.status import DELETED

@@ -96,8 +96,8 @@ class ReplicaLogs:
     operator accepts the loss with an unclean election.
 
     While a topic is being restored from the archive (object storage), a replica without a folder is
-    *unseeded*. Its log opens only after broker/archive/seeding.py has built the folder from the
-    archive. This does not delay other logs.
+    *unseeded*. Its log opens only after broker/archive/restore/seeding.py has built the folder from
+    the archive. This does not delay other logs.
 
     The callback `idle` is called whenever the queue of logs to open becomes empty.
     """

@@ -39,14 +39,14 @@ def verify(
 
 def plan(url: str, request: RestoreRequest, broker_count: int) -> RestorePlan:
     """What the restore would do in a new cluster. ProtocolError: no point, or several, fit."""
-    from broker.archive.preview import preview
+    from broker.archive.restore.preview import preview
 
     return asyncio.run(preview(open_store(url), request, broker_count))
 
 
 def convert(directories: Sequence[Path], url: str | None, on_progress: OnProgress) -> Conversion:
     """Without a URL, Kafka's directories are only read and checked."""
-    from broker.archive import from_kafka
+    from broker.archive.restore import from_kafka
 
     store = _DiscardingStore() if url is None else open_store(url)
     return asyncio.run(from_kafka.convert(directories, store, on_progress=on_progress))

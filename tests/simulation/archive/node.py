@@ -7,7 +7,7 @@ import random
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from broker.archive.restoring import RestoreHost
+from broker.archive.restore.restoring import RestoreHost
 from broker.archive.service import Archive
 from broker.common.settings.archive import ArchiveSettings
 from broker.coordinators.transactions.interfaces import MarkerWrite

@@ -7,12 +7,13 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from broker.archive import coordinator, uploader
-from broker.archive.coordinator import Coordinator
 from broker.archive.cuts import Cutter
-from broker.archive.refilling import Refills
+from broker.archive.manifests import coordinator
+from broker.archive.manifests.coordinator import Coordinator
+from broker.archive.manifests.sweeping import Sweeper
+from broker.archive.refill.refilling import Refills
 from broker.archive.remote import RemoteTier
-from broker.archive.sweeping import Sweeper
+from broker.archive.uploads import uploader
 from broker.coordinators.transactions.commit_hold import CommitHold
 from controller import archive_commands, commands
 from storage.archive import layout

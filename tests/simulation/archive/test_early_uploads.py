@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from broker.archive import early_uploads
+from broker.archive.uploads import early_uploads
 from broker.generated.archiving_pb2 import Range
 from storage.archive.layout import generation_of
 from storage.archive.manifests import extents_of

@@ -7,9 +7,9 @@ from unittest import mock
 
 import pytest
 
-from broker.archive import refill_copy
 from broker.archive.cuts import TRANSACTION_TOPIC
-from broker.archive.refill_transactions import list_unfinished
+from broker.archive.refill import refill_copy
+from broker.archive.refill.refill_transactions import list_unfinished
 from broker.generated import archiving_pb2 as pb
 from ottla.core.problems import ProblemKind
 from tests.simulation.archive.lost_disks import accept_loss, disks_replaced

@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from broker.archive import early_uploads, extent_copy
+from broker.archive.uploads import early_uploads, extent_copy
 from storage.checkpoints.cache import Checkpoints
 from storage.log.log import Log
 from storage.vfs import OpenMode

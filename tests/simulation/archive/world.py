@@ -9,7 +9,8 @@ from contextlib import ExitStack
 from typing import Any
 from unittest import mock
 
-from broker.archive import coordinator, early_uploads, extent_copy, planning, uploader
+from broker.archive.manifests import coordinator
+from broker.archive.uploads import early_uploads, extent_copy, planning, uploader
 from storage.archive import packing
 from tests.simulation.archive import clients, lost_disks
 from tests.simulation.archive.node import ArchiveNode

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from broker.archive import expiry, membership, retiring, sweeping, takeover
+from broker.archive import membership
+from broker.archive.manifests import retiring, sweeping, takeover
+from broker.archive.points import expiry
 from storage.archive import layout
 from storage.archive.store import ArchiveError
 from storage.generated.archive_pb2 import Manifest, Policy

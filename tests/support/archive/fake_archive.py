@@ -6,8 +6,8 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
+from broker.archive.manifests.sweeping import Pruned
 from broker.archive.service import Status
-from broker.archive.sweeping import Pruned
 from controller.state import Restore
 from ottla.core.backup import PlannedTopic, RestorePlan, RestoreRequest, TopicProgress
 from storage.archive import layout

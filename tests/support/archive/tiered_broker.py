@@ -9,8 +9,8 @@ from itertools import count
 from typing import Any
 
 from broker.api.handlers import fetch, list_offsets
-from broker.archive import planning
 from broker.archive.remote import RemoteTier
+from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView
 from broker.generated.archiving_pb2 import Range
 from broker.replication.partition import Partition

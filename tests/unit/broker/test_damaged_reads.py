@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from broker.api.handlers import fetch
-from broker.archive import uploader
+from broker.archive.uploads import uploader
 from broker.coordinators.runtime import loading
 from broker.coordinators.runtime.runtime import LOADS_MAX, CoordinatorRuntime
 from broker.generated import archiving_pb2 as pb

@@ -2,8 +2,8 @@ import pytest
 
 from broker.api.network.cut_offs import reason_to_end
 from broker.api.security.session import Session
-from broker.archive import cluster_settings
 from broker.archive.notes import Notes
+from broker.archive.points import cluster_settings
 from broker.control.metadata_cache import MetadataCache
 from controller import account_commands
 from controller.codec import decode_snapshot, encode_snapshot

@@ -2,8 +2,9 @@ from itertools import pairwise
 
 import pytest
 
-from broker.archive import expiry, planning
-from broker.archive.expiry import DAY_MS, HOUR_MS, MINUTE_MS
+from broker.archive.points import expiry
+from broker.archive.points.expiry import DAY_MS, HOUR_MS, MINUTE_MS
+from broker.archive.uploads import planning
 from storage.generated.archive_pb2 import Manifest, Policy
 
 

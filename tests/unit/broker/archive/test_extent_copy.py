@@ -6,8 +6,8 @@ import random
 import pytest
 from crc32c import crc32c
 
-from broker.archive import extent_copy
-from broker.archive.extent_copy import ExtentCopy, Pauses
+from broker.archive.uploads import extent_copy
+from broker.archive.uploads.extent_copy import ExtentCopy, Pauses
 from broker.replication.leader.cold_reads import ColdReads
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from broker.archive.from_kafka import convert
+from broker.archive.restore.from_kafka import convert
 from controller.generated import metadata_pb2 as pb
 from ottla.core.hashing import coordinator_partition
 from ottla.protocol.messages.offset_commit_key import OffsetCommitKey

@@ -4,9 +4,10 @@ import asyncio
 
 import pytest
 
-from broker.archive import membership, retiring
-from broker.archive.point_choice import choose
-from broker.archive.repacking import Repacker
+from broker.archive import membership
+from broker.archive.manifests import retiring
+from broker.archive.manifests.repacking import Repacker
+from broker.archive.points.point_choice import choose
 from broker.archive.view import ArchiveView
 from controller.state import ArchiveHead, ClusterState
 from ottla.core.backup import RestoreRequest

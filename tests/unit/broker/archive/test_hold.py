@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from broker.archive import planning
+from broker.archive.uploads import planning
 from broker.replication.without_archive import NoRemoteTier
 from controller.rules import RULES_FEATURE
 from controller.state import Restore

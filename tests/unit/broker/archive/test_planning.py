@@ -8,9 +8,9 @@ import random
 
 import pytest
 
-from broker.archive import planning
 from broker.archive.cuts import Position
-from broker.archive.planning import DAY_MS
+from broker.archive.uploads import planning
+from broker.archive.uploads.planning import DAY_MS
 from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
 from storage.archive import packing

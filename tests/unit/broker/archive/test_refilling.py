@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from broker.archive import refilling
-from broker.archive.continuity import Comparisons, first_difference
 from broker.archive.cuts import Cut, Cutter, Position
-from broker.archive.draft import Draft
-from broker.archive.planning import DAY_MS, next_range
-from broker.archive.refilling import Refills
-from broker.archive.repairing import Repair
-from broker.archive.uploader import Uploader
+from broker.archive.manifests.draft import Draft
+from broker.archive.manifests.repairing import Repair
+from broker.archive.refill import refilling
+from broker.archive.refill.refilling import Refills
+from broker.archive.uploads.continuity import Comparisons, first_difference
+from broker.archive.uploads.planning import DAY_MS, next_range
+from broker.archive.uploads.uploader import Uploader
 from broker.generated import archiving_pb2 as pb
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.partition import Partition
@@ -135,7 +135,7 @@ async def lose_an_abort_marker(broker: TieredBroker, partition: Partition) -> No
 
 @in_loop
 async def test_a_refill_lets_followers_drop_the_records_that_stay_tiered(monkeypatch) -> None:
-    monkeypatch.setattr("broker.archive.refill_copy.TAIL_BYTES", 1)
+    monkeypatch.setattr("broker.archive.refill.refill_copy.TAIL_BYTES", 1)
     broker = TieredBroker()
     partition = broker.partition()
     write(partition, 8)

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from broker.api.handlers import delete_records
-from broker.archive import planning
+from broker.archive.uploads import planning
 from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.without_archive import NoRemoteTier
 from broker.shares.state.interfaces import DeadLetterCause, ShareKey

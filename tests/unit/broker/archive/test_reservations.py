@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from broker.archive import reservations
-from broker.archive.empty_topics import remove_empty
-from broker.archive.reservations import BLIND_MS_MAX, JOINED_MS_MAX, Reservations
+from broker.archive.restore import reservations
+from broker.archive.restore.empty_topics import remove_empty
+from broker.archive.restore.reservations import BLIND_MS_MAX, JOINED_MS_MAX, Reservations
 from broker.common.restore_mark import PRODUCER_ID_MARGIN
 from controller.state import TOPIC, ArchiveHead, ConfigsChanged
 from ottla.core.clock import ManualClock

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from broker.archive import cluster_settings
 from broker.archive.notes import Notes
-from broker.archive.point_choice import SEARCHED_POINTS, choose
-from broker.archive.restore_plan import plan_topic
+from broker.archive.points import cluster_settings
+from broker.archive.points.point_choice import SEARCHED_POINTS, choose
+from broker.archive.restore.restore_plan import plan_topic
 from broker.archive.view import ArchiveView
 from controller.state import (
     BROKER,

@@ -11,8 +11,8 @@ from typing import Any, cast
 import pytest
 from crc32c import crc32c
 
-from broker.archive import seeding
-from broker.archive.seeding import Seeder
+from broker.archive.restore import seeding
+from broker.archive.restore.seeding import Seeder
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs

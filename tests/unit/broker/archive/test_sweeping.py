@@ -4,8 +4,8 @@ import random
 
 import pytest
 
+from broker.archive.manifests.sweeping import GRACE_GENERATIONS, Sweeper
 from broker.archive.membership import pin
-from broker.archive.sweeping import GRACE_GENERATIONS, Sweeper
 from storage.archive import layout
 from storage.archive.manifests import extents_of, read_location, read_message, write_message
 from storage.archive.packing import Packer, move_to_pages

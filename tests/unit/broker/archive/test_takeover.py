@@ -5,10 +5,12 @@ import random
 
 import pytest
 
-from broker.archive import ancestry, membership, planning
-from broker.archive.ancestry import Ancestry, shared_generation
+from broker.archive import membership
 from broker.archive.cuts import Cut, Position
-from broker.archive.takeover import inherit
+from broker.archive.manifests import ancestry
+from broker.archive.manifests.ancestry import Ancestry, shared_generation
+from broker.archive.manifests.takeover import inherit
+from broker.archive.uploads import planning
 from controller.state import ArchiveHead, ClusterState, Restore, TopicMetadata
 from ottla.core.errors import ProtocolError
 from storage.archive import layout

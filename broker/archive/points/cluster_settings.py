@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from broker.archive.notes import Notes
-from broker.archive.topic_defaults import BUILT_IN
+from broker.archive.points.topic_defaults import BUILT_IN
 from broker.control.commands import in_parts
 from controller.codec import FORMAT_VERSION, decode_snapshot, record_message
 from controller.generated import metadata_pb2 as pb

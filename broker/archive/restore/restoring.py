@@ -25,18 +25,18 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from broker.archive import cluster_settings
 from broker.archive.cuts import TRANSACTION_TOPIC
-from broker.archive.empty_topics import remove_empty
-from broker.archive.maintenance import Maintenance
+from broker.archive.manifests.maintenance import Maintenance
 from broker.archive.membership import SEEDING, history_id, pin, pin_key
 from broker.archive.notes import Notes, listed
-from broker.archive.outcomes import Coordinators, Outcomes
-from broker.archive.point_choice import Source, choose, points_of, read_source, time_text
-from broker.archive.releasing import expired_of
-from broker.archive.reservations import Reservations
-from broker.archive.restore_plan import plan_topic
-from broker.archive.seeding import Seeder, records_bytes
+from broker.archive.points import cluster_settings
+from broker.archive.points.point_choice import Source, choose, points_of, read_source, time_text
+from broker.archive.restore.empty_topics import remove_empty
+from broker.archive.restore.outcomes import Coordinators, Outcomes
+from broker.archive.restore.releasing import expired_of
+from broker.archive.restore.reservations import Reservations
+from broker.archive.restore.restore_plan import plan_topic
+from broker.archive.restore.seeding import Seeder, records_bytes
 from broker.archive.view import ArchiveView
 from broker.common.internal.links import Transport
 from broker.common.restore_mark import PRODUCER_ID_MARGIN

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from broker.archive.notes import Notes
-from broker.archive.topic_defaults import BUILT_IN, kept_settings
+from broker.archive.points.topic_defaults import BUILT_IN, kept_settings
 from broker.control.requests import RestoredTopic
 from controller.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS
 from ottla.core.identifiers import Uuid

@@ -22,9 +22,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from broker.archive.ancestry import shared_generation
 from broker.archive.cuts import Cut
-from broker.archive.draft import cut_at
+from broker.archive.manifests.ancestry import shared_generation
+from broker.archive.manifests.draft import cut_at
 from broker.archive.membership import history_id
 from broker.archive.notes import listed
 from controller.state import ClusterState, TopicMetadata

@@ -13,9 +13,9 @@ import asyncio
 import contextlib
 from collections.abc import Sequence
 
-from broker.archive import planning
 from broker.archive.cuts import Cut
-from broker.archive.losses import in_full
+from broker.archive.manifests.losses import in_full
+from broker.archive.uploads import planning
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.archive.manifests import read_location, read_message, read_page
 from storage.archive.packing import note_first_aborted

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.continuity import has_all_records
+from broker.archive.uploads.continuity import has_all_records
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import Work, paced
 from ottla.record.batch import iter_headers

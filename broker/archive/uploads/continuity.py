@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
-from broker.archive.extent_copy import ExtentCopy, Pauses
+from broker.archive.uploads.extent_copy import ExtentCopy, Pauses
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import Work, paced
 from ottla.record.batch import BatchHeader, iter_headers

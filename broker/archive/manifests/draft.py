@@ -7,8 +7,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from broker.archive import planning, selection
+from broker.archive import selection
 from broker.archive.cuts import TRANSACTION_TOPIC, Cut, Position
+from broker.archive.uploads import planning
 from broker.generated.archiving_pb2 import Range, RangeResult
 from controller.rules import rules_of
 from controller.state import TOPIC, ClusterState, TopicMetadata

@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
-from broker.archive.continuity import first_difference
 from broker.archive.cuts import REFILLING
-from broker.archive.extent_copy import ExtentCopy, Pauses
+from broker.archive.uploads.continuity import first_difference
+from broker.archive.uploads.extent_copy import ExtentCopy, Pauses
 from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError

@@ -14,7 +14,7 @@ from operator import attrgetter
 from typing import Final
 
 from broker.archive.cuts import Position
-from broker.archive.uploader import SMALL_EXTENT_BYTES
+from broker.archive.uploads.uploader import SMALL_EXTENT_BYTES
 from broker.generated.archiving_pb2 import Range
 from ottla.core.slicing import paced
 from storage.archive.packing import PAGE_EXTENTS, note_first_aborted

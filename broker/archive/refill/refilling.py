@@ -27,12 +27,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.continuity import first_difference
 from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.membership import ForeignArchive, OlderArchive
-from broker.archive.refill_copy import RefillCopy, epochs_of, tail_offset
-from broker.archive.refill_transactions import abort_finished
+from broker.archive.refill.refill_copy import RefillCopy, epochs_of, tail_offset
+from broker.archive.refill.refill_transactions import abort_finished
 from broker.archive.selection import wants_backup
+from broker.archive.uploads.continuity import first_difference
 from broker.replication.state.partition_machine import Role
 from ottla.core.backoff import Backoff
 from ottla.core.errors import DecodeError, ProtocolError

@@ -22,13 +22,15 @@ from typing import Final
 
 from crc32c import crc32c
 
-from broker.archive import cluster_settings, expiry, membership, planning, selection
-from broker.archive.ancestry import Ancestry
+from broker.archive import membership, selection
 from broker.archive.cuts import CALL_MS_MAX, CATCH_UP_MS_MAX, Call, Cut, Cutter
-from broker.archive.draft import Draft, Wanted
+from broker.archive.manifests.ancestry import Ancestry
+from broker.archive.manifests.draft import Draft, Wanted
+from broker.archive.manifests.repacking import Repacker
+from broker.archive.manifests.sweeping import Sweeper
 from broker.archive.membership import DivergedHistory, ForeignArchive
-from broker.archive.repacking import Repacker
-from broker.archive.sweeping import Sweeper
+from broker.archive.points import cluster_settings, expiry
+from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView
 from broker.common.settings.archive import ArchiveSettings
 from broker.generated import archiving_pb2 as pb

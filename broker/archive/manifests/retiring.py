@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import pairwise
 
-from broker.archive import expiry
 from broker.archive.membership import list_pins
+from broker.archive.points import expiry
 from broker.common.settings.archive import ArchiveSettings
 from controller.state import ClusterState
 from ottla.core.config_spec import shown

@@ -9,12 +9,15 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from broker.archive import expiry, losses, membership, planning, retiring
-from broker.archive.coordinator import Cluster, Coordinator, check_name, invalid
+from broker.archive import membership
+from broker.archive.manifests import losses, retiring
+from broker.archive.manifests.coordinator import Cluster, Coordinator, check_name, invalid
+from broker.archive.manifests.repairing import Repair
+from broker.archive.manifests.sweeping import GRACE_GENERATIONS, Pruned
+from broker.archive.manifests.takeover import find_sources, inherit
 from broker.archive.membership import ForeignArchive, OlderArchive
-from broker.archive.repairing import Repair
-from broker.archive.sweeping import GRACE_GENERATIONS, Pruned
-from broker.archive.takeover import find_sources, inherit
+from broker.archive.points import expiry
+from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView
 from controller.rules import level_fault, rules_of
 from ottla.core.clock import Clock

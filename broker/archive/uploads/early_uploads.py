@@ -14,8 +14,8 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from broker.archive import planning, uploader
 from broker.archive.cuts import Position
+from broker.archive.uploads import planning, uploader
 from broker.archive.view import ArchiveView
 from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import Clock

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from broker.archive import cluster_settings
+from broker.archive.points import cluster_settings
 from controller import state
 from ottla.core.broker_configs import broker_configs_fault
 from ottla.core.client_metrics_configs import client_metrics_configs_fault

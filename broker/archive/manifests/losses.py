@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from broker.archive.notes import listed
-from broker.archive.point_choice import time_text
+from broker.archive.points.point_choice import time_text
 from controller.state import INTERNAL_TOPICS
 from ottla.core.errors import DecodeError
 from ottla.core.slicing import Work, paced

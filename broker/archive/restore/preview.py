@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from broker.archive.cluster_settings import known_defaults
 from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.notes import Notes
-from broker.archive.point_choice import choose
-from broker.archive.restore_plan import plan_topic
-from broker.archive.seeding import records_bytes
+from broker.archive.points.cluster_settings import known_defaults
+from broker.archive.points.point_choice import choose
+from broker.archive.restore.restore_plan import plan_topic
+from broker.archive.restore.seeding import records_bytes
 from broker.archive.view import ArchiveView
 from ottla.core.backup import PlannedTopic, RestorePlan, RestoreRequest
 from storage.archive.points import chosen_clusters

@@ -1,0 +1,1 @@
+"""The archive coordinator, which writes the manifests and maintains their objects."""

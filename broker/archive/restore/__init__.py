@@ -1,0 +1,1 @@
+"""Restores a cluster or a topic. Start at restoring.py."""

@@ -1,0 +1,1 @@
+"""Copies the batches of leaders into the archive."""
