@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, assert_never
 
-from controller.codec import record_message
 from controller.generated import control_pb2 as pb
-from controller.staging import by_step, replay, replay_at_once
-from controller.state import (
+from controller.metadata.codec import record_message
+from controller.metadata.staging import by_step, replay, replay_at_once
+from controller.metadata.state import (
     BrokerRegistration,
     BrokerUnregistered,
     ClusterState,

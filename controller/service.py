@@ -15,16 +15,28 @@ from typing import Final, TypeAlias, cast
 
 import grpc.aio
 
-from controller import goals
-from controller.active_controller import ActiveController
-from controller.additions import Proposer
+from controller.active.active_controller import ActiveController
+from controller.active.expiry import purge_expired_topics, remove_expired_tokens
+from controller.active.fencing import Refuses, Responds, refuses, responds
+from controller.active.registrations import (
+    RefusedRegistrations,
+    check_data_is_known,
+    check_id_is_free,
+    check_nothing_is_forgotten,
+)
+from controller.active.sessions import BrokerSession, Connection, Sessions
+from controller.active.time_service import TimeService
+from controller.active.voter_watch import VoterWatch
+from controller.active.voters import VoterCalls, bounded_timeout
 from controller.callers import Caller, check_sender, check_session
-from controller.commands import COMMANDS, Sender, add_to_command, check_bounds
-from controller.expiry import purge_expired_topics, remove_expired_tokens
-from controller.fencing import Refuses, Responds, refuses, responds
+from controller.decisions.additions import Proposer
+from controller.decisions.commands import COMMANDS, Sender, add_to_command, check_bounds
+from controller.decisions.upgrades import Software, finalize_fault
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
 from controller.image import MetadataImage
+from controller.metadata import goals
+from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE, level_fault, rules_of
 from controller.mover.mover import Mover
 from controller.quorum.metadata_log import (
     CommandTooLarge,
@@ -35,21 +47,9 @@ from controller.quorum.metadata_log import (
     QuorumBusy,
     WatchedVoter,
 )
-from controller.registrations import (
-    RefusedRegistrations,
-    check_data_is_known,
-    check_id_is_free,
-    check_nothing_is_forgotten,
-)
-from controller.rules import LEVEL_MAX, RULES_FEATURE, level_fault, rules_of
-from controller.sessions import BrokerSession, Connection, Sessions
 from controller.settings import ControllerSettings
 from controller.state_machine import EVENTS_PER_TURN, Crossing
 from controller.tasks import single_error
-from controller.time_service import TimeService
-from controller.upgrades import Software, finalize_fault
-from controller.voter_watch import VoterWatch
-from controller.voters import VoterCalls, bounded_timeout
 from ottla.core.clock import Clock, ClusterTime
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.problems import Problem

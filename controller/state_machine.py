@@ -19,13 +19,13 @@ from typing import Final
 
 from google.protobuf.message import DecodeError as ProtobufError
 
-from controller.codec import decode_snapshot, encode_snapshot
-from controller.commands import decide
-from controller.decision import Decision, refused
+from controller.decisions.commands import decide
+from controller.decisions.decision import Decision, refused
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import metadata_pb2 as pb
-from controller.rules import rules_of
-from controller.state import ClusterState, Record
-from controller.upgrades import THIS_RELEASE
+from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ClusterState, Record
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.slicing import no_pauses
 from storage.runtime.interpreter import computing

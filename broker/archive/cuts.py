@@ -20,7 +20,7 @@ from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from broker.generated import archiving_pb2 as pb
-from controller.state import ClusterState, TopicMetadata
+from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.problems import named

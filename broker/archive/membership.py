@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 from google.protobuf.message import Message
 
-from controller.state import ArchiveHead, ClusterState
+from controller.metadata.state import ArchiveHead, ClusterState
 from storage.archive import layout
 from storage.archive.manifests import (
     cluster_ids,

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from broker.archive.selection import wants_backup
-from controller.rules import rules_of
+from controller.metadata.rules import rules_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.problems import Problem, ProblemKind, named
 from storage.archive.reading import ArchivedRecords, ArchiveReader

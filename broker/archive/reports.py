@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.archive.manifests.retiring import retired_ids
 from broker.archive.membership import list_pins
-from controller.state import INTERNAL_TOPICS
+from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.backup import BackupStatus, RestorePoint
 from ottla.core.slicing import Work, paced
 from ottla.core.units import time_text

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Final
 
 from broker.archive.cuts import TRANSACTION_TOPIC
-from controller.rules import rules_of
-from controller.state import INTERNAL_TOPICS, ClusterState, TopicMetadata
+from controller.metadata.rules import rules_of
+from controller.metadata.state import INTERNAL_TOPICS, ClusterState, TopicMetadata
 from ottla.core.slicing import paced
 from storage.config import LogConfig
 

@@ -11,10 +11,10 @@ from typing import Final
 from broker.control.commands import CommandOutcome, Commands, in_parts
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import NewPartitions, NewTopic, TopicResult, Undelete
-from controller.bounds import check_values
+from controller.decisions.bounds import check_values
+from controller.decisions.topic_commands import TopicNames
 from controller.generated import metadata_pb2 as pb
-from controller.state import TOPIC
-from controller.topic_commands import TopicNames
+from controller.metadata.state import TOPIC
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, random_uuid

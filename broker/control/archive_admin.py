@@ -1,4 +1,4 @@
-"""Changes what the metadata says about the archive (controller/archive_commands.py)."""
+"""Changes what the metadata says about the archive (controller/decisions/archive_commands.py)."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from broker.control.admin import OWN_METADATA_MS
 from broker.control.commands import PART_ITEMS_MAX, Commands, in_parts
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import RestoredTopic
+from controller.decisions.topic_commands import PARTITIONS_MAX
 from controller.generated import metadata_pb2 as pb
-from controller.topic_commands import PARTITIONS_MAX
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import paced

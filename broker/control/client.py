@@ -36,11 +36,11 @@ from broker.control.session import ControlSession
 from broker.control.settings import ControlSettings
 from broker.control.time_receiver import TimeReceiver
 from broker.control.voters import VoterAdmin
-from controller.codec import endpoint_messages, missed_marker_message
+from controller.active.registrations import UNHEARD, problem_of
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.registrations import UNHEARD, problem_of
-from controller.state import MissedMarker, PartitionMetadata
+from controller.metadata.codec import endpoint_messages, missed_marker_message
+from controller.metadata.state import MissedMarker, PartitionMetadata
 from controller.tasks import single_error
 from controller.timeouts import UsualDelay
 from ottla.core.clock import Clock

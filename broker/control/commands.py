@@ -13,10 +13,10 @@ import grpc.aio
 
 from broker.control.locator import KnownController
 from broker.control.settings import ControlSettings
-from controller.commands import check_bounds
+from controller.decisions.commands import check_bounds
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
-from controller.upgrades import THIS_RELEASE
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -95,7 +95,7 @@ class Commands:
         After a lost response, the error `done_if` means that an earlier attempt succeeded.
 
         ProtocolError: the controller refuses the whole command, the command exceeds a bound
-        (controller/bounds.py), or no controller responds in time (REQUEST_TIMED_OUT).
+        (controller/decisions/bounds.py), or no controller responds in time (REQUEST_TIMED_OUT).
         """
         check_bounds(command)
         deadline_ms = self._clock.now_ms() + timeout_ms

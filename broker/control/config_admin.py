@@ -15,13 +15,13 @@ from typing import Final, TypeAlias
 from broker.control.admin import OWN_METADATA_MS
 from broker.control.commands import Commands
 from broker.control.metadata_cache import MetadataCache
-from controller.bounds import check_values
-from controller.codec import quota_entity_message
-from controller.config_commands import check_change
-from controller.features import FOLLOWING, IMPLIED, following_levels
+from controller.decisions.bounds import check_values
+from controller.decisions.config_commands import check_change
+from controller.decisions.features import FOLLOWING, IMPLIED, following_levels
 from controller.generated import metadata_pb2 as pb
-from controller.rules import RULES_FEATURE
-from controller.state import BROKER, CLIENT_METRICS, GROUP, TOPIC, QuotaEntity
+from controller.metadata.codec import quota_entity_message
+from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import BROKER, CLIENT_METRICS, GROUP, TOPIC, QuotaEntity
 from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS
 from ottla.core.config_changes import ConfigChange, ConfigOperation
@@ -72,7 +72,7 @@ class ConfigAdmin:
         """Apply all changes to the settings of one resource, or none.
 
         `replace_all` removes the resource's other settings. ProtocolError: the controller refuses
-        the change (controller/config_commands.py), or REQUEST_TIMED_OUT.
+        the change (controller/decisions/config_commands.py), or REQUEST_TIMED_OUT.
         """
         command = pb.Command(
             alter_configs=pb.AlterConfigs(

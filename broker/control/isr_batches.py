@@ -9,10 +9,10 @@ from typing import Final
 
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import IsrProposal
-from controller.codec import partition_from_message
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.state import PartitionMetadata
+from controller.metadata.codec import partition_from_message
+from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)

@@ -14,10 +14,10 @@ import grpc.aio
 
 from broker.control.settings import ControlSettings
 from controller import channels
+from controller.active.registrations import RECOVER
 from controller.callers import NAMELESS
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
-from controller.registrations import RECOVER
 from ottla.core.config_spec import shown
 from ottla.core.errors import ConfigError
 from ottla.core.problems import Problem, ProblemKind

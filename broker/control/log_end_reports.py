@@ -16,10 +16,10 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import LogPosition
-from controller.elections import awaited_directories, awaits_log_ends
 from controller.generated import metadata_pb2 as pb
-from controller.rules import rules_of
-from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata
+from controller.metadata.rules import rules_of
+from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
+from controller.partitions.elections import awaited_directories, awaits_log_ends
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.problems import Problem, ProblemKind, named

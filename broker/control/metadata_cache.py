@@ -12,14 +12,14 @@ from functools import partial
 
 from broker.control.commands import Commands
 from controller.generated import metadata_pb2 as pb
-from controller.mirror_state import (
+from controller.metadata.mirror_state import (
     MirroredTopic,
     MirroredTopicRemoved,
     MirrorLink,
     MirrorLinkRemoved,
 )
-from controller.staging import OBJECTS_PER_STEP, RECORDS_PER_STEP, replay_at_once
-from controller.state import (
+from controller.metadata.staging import OBJECTS_PER_STEP, RECORDS_PER_STEP, replay_at_once
+from controller.metadata.state import (
     TOPIC,
     Account,
     AclAdded,
@@ -101,7 +101,7 @@ class MetadataDelta:
 
 
 Listener = Callable[[MetadataDelta], Steps[None] | None]
-"""A listener whose work grows with the delta is a generator (controller/staging.py)."""
+"""A listener whose work grows with the delta is a generator (controller/metadata/staging.py)."""
 
 
 class MetadataCache:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from typing import TypeAlias
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata
+from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from ottla.core.config_spec import LONG_MAX
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import Steps, each

@@ -15,8 +15,8 @@ from typing import Final
 from broker.control.commands import CommandOutcome, Commands, in_parts
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import PartitionResult
+from controller.decisions.removal_commands import verifier_of
 from controller.generated import metadata_pb2 as pb
-from controller.removal_commands import verifier_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 

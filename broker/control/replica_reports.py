@@ -12,7 +12,7 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import ReplicaState
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata
+from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid

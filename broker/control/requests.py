@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Protocol
 
-from controller.state import Endpoint
+from controller.metadata.state import Endpoint
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import Uuid
 from storage.directories.directory import StopState

@@ -10,7 +10,8 @@ from typing import Final, NamedTuple, TypeAlias
 from broker.control.admin import OWN_METADATA_MS
 from broker.control.commands import PART_ITEMS_MAX, CommandOutcome, Commands, in_parts
 from broker.control.metadata_cache import MetadataCache
-from controller.codec import (
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import (
     acl_filter_message,
     acl_from_message,
     acl_message,
@@ -18,8 +19,7 @@ from controller.codec import (
     scram_credential_message,
     token_from_message,
 )
-from controller.generated import metadata_pb2 as pb
-from controller.state import DelegationToken
+from controller.metadata.state import DelegationToken
 from ottla.core.acls import Acl, AclFilter
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
@@ -149,7 +149,8 @@ class UserAdmin:
     async def alter_account(self, change: pb.AlterAccount, timeout_ms: int) -> list[int]:
         """Return the registered brokers that have not confirmed the change.
 
-        ProtocolError: the change is refused (controller/account_commands.py), or REQUEST_TIMED_OUT.
+        ProtocolError: the change is refused (controller/decisions/account_commands.py), or
+        REQUEST_TIMED_OUT.
         """
         outcome = await self._commands.execute(
             pb.Command(alter_account=change), timeout_ms, wait_for_brokers=True
@@ -188,7 +189,7 @@ def _results(
 class TokenAdmin:
     """Each call returns once every live broker has applied the change, or at the timeout.
 
-    ProtocolError: the controller refuses the change (controller/token_commands.py), or
+    ProtocolError: the controller refuses the change (controller/decisions/token_commands.py), or
     REQUEST_TIMED_OUT.
     """
 

@@ -12,14 +12,14 @@ import grpc.aio
 
 from broker.control.locator import KnownController
 from broker.control.metadata_cache import MetadataCache
-from controller.codec import decode_records
+from controller.active.leases import LONGER_MAX
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
-from controller.leases import LONGER_MAX
-from controller.rules import rules_of
-from controller.staging import replay
-from controller.state import ClusterState, Record
+from controller.metadata.codec import decode_records
+from controller.metadata.rules import rules_of
+from controller.metadata.staging import replay
+from controller.metadata.state import ClusterState, Record
 from controller.timeouts import UsualDelay
-from controller.upgrades import THIS_RELEASE
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import Steps, run_steps
 

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from broker.http.routes import HttpRequest, HttpResponse, Route
-from controller.state import ClusterState, PartitionMetadata
+from controller.metadata.state import ClusterState, PartitionMetadata
 from ottla.core.clock import Clock
 from ottla.core.problems import Problem, ProblemKind
 

@@ -1,4 +1,4 @@
-"""Changes what the metadata says about mirrors (controller/mirror_commands.py)."""
+"""Changes what the metadata says about mirrors (controller/decisions/mirror_commands.py)."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from typing import Final
 from broker.control.admin import OWN_METADATA_MS
 from broker.control.commands import Commands
 from broker.control.metadata_cache import MetadataCache
-from controller.codec import mirror_link_message, mirrored_topic_message
+from controller.decisions.topic_commands import PARTITIONS_MAX
 from controller.generated import metadata_pb2 as pb
-from controller.mirror_state import MirroredTopic, MirrorLink
-from controller.topic_commands import PARTITIONS_MAX
+from controller.metadata.codec import mirror_link_message, mirrored_topic_message
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, random_uuid
 from ottla.core.slicing import Work, paced

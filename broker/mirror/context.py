@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.mirror.calls import AdminHandler, BrokerHandler, encoded
-from controller.mirror_commands import link_named
+from controller.decisions.mirror_commands import link_named
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 
 if TYPE_CHECKING:
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from broker.replication.manager import ReplicaManager
     from broker.replication.remote_ends import RemoteEnds
     from broker.shares.lazy import LazyShareGroups
-    from controller.mirror_state import MirrorLink
-    from controller.state import ClusterState
+    from controller.metadata.mirror_state import MirrorLink
+    from controller.metadata.state import ClusterState
     from ottla.core.clock import Clock
 
 CALL_MS_MAX: Final = 10_000

@@ -6,7 +6,7 @@ import re
 from dataclasses import replace
 from typing import Final, get_args
 
-from controller.mirror_state import MirrorLink, MirrorSecurity
+from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 from ottla.client.cluster import parse_bootstrap
 from ottla.client.security import TOKEN_MECHANISM, Mechanism
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError

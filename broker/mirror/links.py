@@ -16,9 +16,9 @@ from broker.mirror.switches.reversal import UNFINISHED
 from broker.mirror.switches.tails import Tails, sentences
 from broker.mirror.syncing.runner import check_source
 from broker.mirror.syncing.topics import mirroring, new_mirrors
+from controller.decisions.mirror_commands import check_link, delete_link
 from controller.generated import metadata_pb2 as pb
-from controller.mirror_commands import check_link, delete_link
-from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from ottla.client import mirror
 from ottla.client.cluster import Cluster
 from ottla.core.config_spec import shown

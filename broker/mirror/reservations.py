@@ -12,7 +12,7 @@ from typing import Final
 
 from broker.mirror.context import MirrorContext
 from broker.mirror.source import Source, SourceError
-from controller.mirror_state import MirrorLink
+from controller.metadata.mirror_state import MirrorLink
 
 LISTING_MS_MAX: Final = 3_000
 FRESH_MS: Final = 1_000

@@ -47,7 +47,7 @@ from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
 
 if TYPE_CHECKING:
-    from controller.mirror_state import MirrorLink, MirrorSecurity
+    from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -18,7 +18,7 @@ from typing import Final
 
 from broker.http.readiness import Readiness, json_response
 from broker.http.routes import HttpRequest, HttpResponse
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from ottla.core.machines import machine_of_node
 from ottla.core.ok_to_stop import Obstacle, PartitionState, VoterState, obstacles_to_stop
 

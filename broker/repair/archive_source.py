@@ -16,7 +16,7 @@ from storage.generated.archive_pb2 import Extent, Manifest, Topic
 
 if TYPE_CHECKING:
     from broker.archive.view import ArchiveView
-    from controller.state import Restore
+    from controller.metadata.state import Restore
     from storage.log.log import Log
 
 

@@ -13,7 +13,7 @@ from broker.repair.attempt import Attempt, Failure, RangeChanged, describe
 from broker.repair.sources import Sources, is_broker
 from broker.repair.status import RangeState, RangeStatus, RepairCounts
 from broker.replication.state.partition_machine import Role
-from controller.rules import rules_of
+from controller.metadata.rules import rules_of
 from controller.tasks import start_in
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError

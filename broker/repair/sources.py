@@ -20,7 +20,7 @@ from broker.repair.copies import (
     unavailable,
 )
 from broker.replication.feed import next_offset_of
-from controller.rules import rules_of
+from controller.metadata.rules import rules_of
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from storage.manifest.deletions import Compacted
 from storage.repair.ranges import damaged_bytes

@@ -1,4 +1,4 @@
-"""Proves that replicas may leave a partition (controller/removal_commands.py has the rule)."""
+"""Proves that replicas may leave a partition (controller/decisions/removal_commands.py)."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from broker.generated.repair_pb2 import Offsets, Request
 from broker.repair.repairer import Repairer
 from broker.repair.sources import REPLICA_MS_MAX, Sources
+from controller.decisions.removal_commands import releasable_replicas, verifier_of
 from controller.generated.control_pb2 import NeededReplicas
 from controller.generated.metadata_pb2 import ReplicaRemoval
-from controller.removal_commands import releasable_replicas, verifier_of
-from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata
+from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from controller.tasks import start_in
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -25,8 +25,8 @@ from broker.replication.state.partition_machine import PartitionMachine, Role
 from broker.replication.state.progress import BrokerView
 from broker.replication.throttle import throttled_in
 from broker.replication.traffic import TopicTraffic
-from controller.rules import rules_of
-from controller.state import ALL_BROKERS, BROKER, TOPIC, PartitionMetadata, TopicMetadata
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ALL_BROKERS, BROKER, TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import Steps, each, finish

@@ -40,7 +40,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.feed import ReplicaFeed
 from broker.replication.state.partition_machine import PartitionMachine
-from controller.rules import rules_of
+from controller.metadata.rules import rules_of
 from ottla.core.clock import Clock
 from ottla.core.problems import Problem, ProblemKind, named
 from storage.config import NEVER

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
 from broker.replication.state.progress import PartitionView
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:

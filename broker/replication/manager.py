@@ -44,8 +44,8 @@ from broker.replication.stream.transport import Dial, call_dial
 from broker.replication.throttle import Throttle
 from broker.replication.traffic import TopicTraffic
 from broker.replication.without_archive import NoRemoteTier
-from controller.rules import rules_of
-from controller.state import PartitionMetadata, TopicMetadata
+from controller.metadata.rules import rules_of
+from controller.metadata.state import PartitionMetadata, TopicMetadata
 from controller.tasks import start_in
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock

@@ -44,7 +44,7 @@ from storage.manifest.standing import Standing
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from controller.state import MissedMarker, PartitionMetadata
+    from controller.metadata.state import MissedMarker, PartitionMetadata
     from storage.damage.log_damage import Damage
     from storage.log.log import Log
 

@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import Final
 
 from broker.control.move_rates import has_own_throttle
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 from ottla.core.topic_configs import (
     FOLLOWER_THROTTLED_REPLICAS,
     LEADER_THROTTLED_REPLICAS,

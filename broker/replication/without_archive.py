@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-from controller.state import TOPIC
+from controller.metadata.state import TOPIC
 from ottla.core.problems import Problem, ProblemKind, named
 from ottla.core.topic_configs import is_tiered
 from storage.log.retention import Hold

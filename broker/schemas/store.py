@@ -12,8 +12,8 @@ from broker.control.requests import NewTopic
 from broker.control.topic_creation import Reserved, reserved_error
 from broker.generated.gateway_pb2 import SchemaRecord, SchemasRequest, SchemasResponse
 from broker.schemas.leader import SchemasLeader, read_only
-from controller.rules import level_fault
-from controller.state import TOPIC
+from controller.metadata.rules import level_fault
+from controller.metadata.state import TOPIC
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import Work, paced

@@ -54,8 +54,8 @@ from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
 from broker.shares.lazy import LazyShareGroups, Shares
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.share_coordinator import ShareCoordinator
-from controller.fencing import refuses
-from controller.state import Endpoint
+from controller.active.fencing import refuses
+from controller.metadata.state import Endpoint
 from ottla.core.authorization import AccessRules
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError

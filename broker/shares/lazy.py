@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from broker.coordinators.groups.all_kinds import register_kind
-from controller.rules import RULES_FEATURE, rules_of
+from controller.metadata.rules import RULES_FEATURE, rules_of
 from ottla.core.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:

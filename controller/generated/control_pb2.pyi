@@ -91,7 +91,7 @@ class Software(_message.Message):
     version: _builtins.str
     """As `ottla --version` prints it."""
     level_min: _builtins.int
-    """The levels of metadata.version that it supports, inclusive (controller/rules.py)."""
+    """The levels of metadata.version that it supports, inclusive (controller/metadata/rules.py)."""
     level_max: _builtins.int
     def __init__(
         self,
@@ -135,7 +135,7 @@ class ExecuteRequest(_message.Message):
     @_builtins.property
     def topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """With register_broker alone, and no part of the command either: some of the topics whose logs the
-        broker has (controller/registrations.py).
+        broker has (controller/active/registrations.py).
         """
 
     @_builtins.property

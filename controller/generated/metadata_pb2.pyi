@@ -661,7 +661,7 @@ class PartitionRecord(_message.Message):
     leader_epoch: _builtins.int
     partition_epoch: _builtins.int
     move_reason: _builtins.int
-    """MoveReason in controller/state.py. From level 28 on."""
+    """MoveReason in controller/metadata/state.py. From level 28 on."""
     last_leader_id: _builtins.int
     """The replica that led last, while the partition has no leader. From level 29 on."""
     move_rate: _builtins.int
@@ -745,7 +745,7 @@ Global___PartitionRecord: _TypeAlias = PartitionRecord  # noqa: Y015
 
 @_typing.final
 class Goal(_message.Message):
-    """See controller/goals.py. From level 29 on."""
+    """See controller/metadata/goals.py. From level 29 on."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -783,7 +783,7 @@ Global___Goal: _TypeAlias = Goal  # noqa: Y015
 
 @_typing.final
 class HeldIn(_message.Message):
-    """A log directory in which a replica may be (controller/missing_directories.py)."""
+    """A log directory in which a replica may be (controller/partitions/missing_directories.py)."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1336,7 +1336,9 @@ Global___Restore: _TypeAlias = Restore  # noqa: Y015
 
 @_typing.final
 class MirrorLink(_message.Message):
-    """controller/mirror_state.py describes the fields of the next three messages. From level 28 on."""
+    """controller/metadata/mirror_state.py describes the fields of the next three messages. From level
+    28 on.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1773,8 +1775,8 @@ class TakeOffice(_message.Message):
     default_min_insync_replicas: _builtins.int
     default_unclean_leader_election: _builtins.bool
     level_of_new_cluster: _builtins.int
-    """The level of metadata.version with which a new cluster begins (controller/rules.py). It has no
-    effect on an existing cluster.
+    """The level of metadata.version with which a new cluster begins (controller/metadata/rules.py).
+    It has no effect on an existing cluster.
     """
     @_builtins.property
     def first_credentials(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScramCredentialRecord]:
@@ -3313,7 +3315,7 @@ class PlannedMove(_message.Message):
     partition_epoch: _builtins.int
     """The move is left out if the partition has another epoch."""
     reason: _builtins.int
-    """MoveReason in controller/state.py."""
+    """MoveReason in controller/metadata/state.py."""
     rate: _builtins.int
     """Bytes per second; 0: no limit of its own. From level 29 on."""
     @_builtins.property

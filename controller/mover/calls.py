@@ -12,12 +12,12 @@ from functools import partial
 from typing import TypeVar
 
 from controller.generated import metadata_pb2 as pb
-from controller.goals import GoalState
+from controller.metadata.goals import GoalState
+from controller.metadata.state import ClusterState
 from controller.mover import requests
 from controller.mover.disks import Disks
 from controller.mover.mover import FAILED, Mover
 from controller.mover.rounds import Outcome
-from controller.state import ClusterState
 from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.moves import Action, Arguments, Goal, GoalStatus, Loss, MoveStatus, Progress

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from controller.decisions.removal_commands import leaving_replicas, verifier_of
+from controller.metadata.state import PartitionMetadata
 from controller.mover.disks import Disks
 from controller.mover.planning import Round, brokers_text
-from controller.removal_commands import leaving_replicas, verifier_of
-from controller.state import PartitionMetadata
 from ottla.core.healing import Obstacle
 from ottla.core.problems import named
 from ottla.core.units import time_text

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from controller.generated import control_pb2 as pb
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 
 FREE_SHARE_MAX: Final = 0.9
 OVERHEAD_SHARE: Final = 0.1

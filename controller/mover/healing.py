@@ -12,14 +12,14 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from controller import goals
-from controller.goals import Goal, GoalKind, GoalState
-from controller.healing_policy import is_paused
+from controller.metadata import goals
+from controller.metadata.goals import Goal, GoalKind, GoalState
+from controller.metadata.rules import rules_of
+from controller.metadata.state import MoveReason, PartitionMetadata
 from controller.mover.delays import NO_LEADER, Delays
 from controller.mover.disks import up_to_percent
 from controller.mover.planning import MOVES_MAX, Planned, Round, brokers_text, is_exact_move
-from controller.rules import rules_of
-from controller.state import MoveReason, PartitionMetadata
+from controller.partitions.healing_policy import is_paused
 from ottla.core.healing import HealingMove, HealingStatus, Obstacle
 from ottla.core.reassignment.planner import Change, Wishes
 from ottla.core.units import time_text

@@ -10,7 +10,7 @@ import copy
 from collections.abc import Hashable, Mapping, Set
 from typing import Final
 
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 
 ABSENT_SHARE_MAX: Final = 0.4
 RETRY_MS: Final = 300_000

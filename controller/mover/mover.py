@@ -10,19 +10,19 @@ from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
-from controller import goals
-from controller.active_controller import PROPOSAL_MS, ActiveController
+from controller.active.active_controller import PROPOSAL_MS, ActiveController
+from controller.active.sessions import Sessions
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.goals import Goal
-from controller.healing_policy import Policy, is_paused
 from controller.image import MetadataImage
+from controller.metadata import goals
+from controller.metadata.goals import Goal
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ClusterState, MoveReason
 from controller.mover.history import History
+from controller.partitions.healing_policy import Policy, is_paused
 from controller.quorum.metadata_log import ProposalLost
-from controller.rules import rules_of
-from controller.sessions import Sessions
 from controller.settings import ControllerSettings
-from controller.state import ClusterState, MoveReason
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.healing import HealingStatus, Obstacle

@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from controller.goal_commands import unfinished_partitions
-from controller.goals import Goal, GoalKind, GoalState
+from controller.decisions.goal_commands import unfinished_partitions
+from controller.metadata.goals import Goal, GoalKind, GoalState
+from controller.metadata.state import MoveReason, PartitionMetadata
 from controller.mover.delays import NO_LEADER, Delays
 from controller.mover.disks import most_of_free_space
 from controller.mover.planning import MOVES_MAX, Planned, Round, brokers_text, is_exact_move
-from controller.state import MoveReason, PartitionMetadata
 from ottla.core.errors import ConfigError
 from ottla.core.healing import Obstacle
 from ottla.core.moves import Progress

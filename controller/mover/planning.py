@@ -7,14 +7,14 @@ from collections.abc import Callable, Iterable, Sequence, Set
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from controller.codec import goal_message
-from controller.demotion import drained_brokers
 from controller.generated import metadata_pb2 as pb
-from controller.goals import Goal, GoalKind, GoalState
-from controller.healing_policy import Policy
+from controller.metadata.codec import goal_message
+from controller.metadata.goals import Goal, GoalKind, GoalState
+from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata
 from controller.mover.disks import Disks, SpaceLimit
 from controller.mover.history import History
-from controller.state import ClusterState, MoveReason, PartitionMetadata
+from controller.partitions.demotion import drained_brokers
+from controller.partitions.healing_policy import Policy
 from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes, plan
 
 MOVES_MAX: Final = 1_000

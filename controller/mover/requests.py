@@ -10,15 +10,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from controller.bounds import check_count
-from controller.codec import goal_message
+from controller.decisions.bounds import check_count
+from controller.decisions.goal_commands import unfinished_partitions
+from controller.decisions.reassignment_commands import named_partition, reassign_partitions
 from controller.generated import metadata_pb2 as pb
-from controller.goal_commands import unfinished_partitions
-from controller.goals import Goal, GoalKind, GoalState
+from controller.metadata.codec import goal_message
+from controller.metadata.goals import Goal, GoalKind, GoalState
+from controller.metadata.state import ClusterState
 from controller.mover.delays import records_at_risk
 from controller.mover.disks import Disks, all_free_space
-from controller.reassignment_commands import named_partition, reassign_partitions
-from controller.state import ClusterState
 from ottla.core import moves
 from ottla.core.config_spec import LONG_MAX, shown
 from ottla.core.errors import ErrorCode, ProtocolError

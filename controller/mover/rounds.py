@@ -13,15 +13,15 @@ from dataclasses import dataclass, replace
 
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.goals import Goal
-from controller.healing_policy import Policy
+from controller.metadata.goals import Goal
+from controller.metadata.state import ClusterState
 from controller.mover.delays import Delays
 from controller.mover.disks import Disks
 from controller.mover.healing import Healing
 from controller.mover.history import History
 from controller.mover.operator_goals import OperatorGoals, Pursuit, progress_of
 from controller.mover.planning import Round
-from controller.state import ClusterState
+from controller.partitions.healing_policy import Policy
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.healing import HealingStatus
 from ottla.core.moves import Progress

@@ -11,8 +11,8 @@ The mark, `voter.mark`, is text, one `key=value` a line, the last line the CRC-3
     version=1, cluster.id, node.id, voters (ids, ascending), directory.id (22 characters), state
 
 Versions 2 to 5 have the same content. A voter writes them when its cluster has finalized level 26
-to 29 (controller/rules.py), so that earlier releases cannot start this voter. If a crash or a full
-disk prevents that, the voter writes the version after its next start.
+to 29 (controller/metadata/rules.py), so that earlier releases cannot start this voter. If a crash
+or a full disk prevents that, the voter writes the version after its next start.
 
 `voters` lists the founders of the cluster, this node among them. An empty list means that this node
 joins a running quorum, as a new voter or with a new disk. It votes only once the set of voters
@@ -31,6 +31,7 @@ from enum import Enum
 import crc32c
 
 from controller.generated import metadata_pb2 as pb
+from controller.metadata.rules import LEVEL_FIRST, LEVEL_MAX
 from controller.quorum import journal_format, snapshot
 from controller.quorum.first_users import write_first_users
 from controller.quorum.journal import (
@@ -41,7 +42,6 @@ from controller.quorum.journal import (
     Journal,
 )
 from controller.quorum.journal_format import refuse_newer, refuse_newer_mark
-from controller.rules import LEVEL_FIRST, LEVEL_MAX
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid, random_uuid, uuid_from_text, uuid_text
 from storage.vfs import OsVfs, Vfs, read_file, replace_file

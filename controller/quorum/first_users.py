@@ -25,11 +25,11 @@ from typing import Final, TypeAlias
 import crc32c
 from google.protobuf.message import DecodeError as ProtobufError
 
-from controller.codec import scram_credential_message
+from controller.decisions.user_commands import ITERATIONS_MIN, NAME_CHARACTERS_MAX
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
+from controller.metadata.codec import scram_credential_message
 from controller.quorum.journal_format import refuse_newer_mark
-from controller.user_commands import ITERATIONS_MIN, NAME_CHARACTERS_MAX
 from ottla.core.errors import ConfigError
 from ottla.core.scram import ScramCredential, ScramMechanism, new_salt, salted_password
 from storage.vfs import Vfs, read_file, replace_file

@@ -14,7 +14,9 @@ import grpc
 
 from controller.callers import RefusalLog
 from controller.channels import SERVER_OPTIONS
+from controller.decisions.upgrades import Software
 from controller.generated import raft_pb2, raft_pb2_grpc
+from controller.metadata.rules import RULES_FEATURE
 from controller.quorum.journal import AGAIN
 from controller.quorum.messages import (
     HELLO,
@@ -29,8 +31,6 @@ from controller.quorum.messages import (
 from controller.quorum.mixed_port import MixedPort
 from controller.quorum.tls import QuorumTls, certificate_names, shown_chain
 from controller.quorum.voter_set import VOTERS_MAX
-from controller.rules import RULES_FEATURE
-from controller.upgrades import Software
 from ottla.core.addresses import Address
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ConfigError, DecodeError

@@ -11,8 +11,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import raft_pb2
-from controller.upgrades import THIS_RELEASE
 from ottla.core.addresses import Address
 from ottla.core.errors import DecodeError, InvariantError
 from ottla.core.identifiers import Uuid

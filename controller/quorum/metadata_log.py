@@ -11,8 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
+from controller.decisions.upgrades import Software
 from controller.quorum.voter_set import VoterNode, VoterSet
-from controller.upgrades import Software
 from ottla.core.addresses import Address
 from ottla.core.errors import OttlaError
 from ottla.core.identifiers import Uuid
@@ -24,8 +24,8 @@ class StateMachine(Protocol):
 
     @property
     def level(self) -> int:
-        """The finalized level of metadata.version (controller/rules.py). The quorum rejects the
-        messages of a voter that does not support it."""
+        """The finalized level of metadata.version (controller/metadata/rules.py). The quorum
+        rejects the messages of a voter that does not support it."""
         ...
 
     def apply(self, index: int, term: int, command: bytes) -> bytes:

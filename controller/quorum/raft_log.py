@@ -13,6 +13,7 @@ import logging
 import time
 from collections.abc import Callable, Iterator, Mapping
 
+from controller.decisions.upgrades import Software
 from controller.quorum.auto_join import JoinPolicy
 from controller.quorum.commands import COMMAND_BYTES_MAX, encode_command
 from controller.quorum.inbox import AddVoter, Describe, Event, RemoveVoter, Resign, Stop, Submitted
@@ -33,7 +34,6 @@ from controller.quorum.tls import QuorumTls
 from controller.quorum.voter_files import VoterFiles
 from controller.quorum.voter_set import VoterNode
 from controller.quorum.voter_thread import VoterThread
-from controller.upgrades import Software
 from ottla.core.addresses import Address
 from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, InvariantError, OttlaError, ProtocolError

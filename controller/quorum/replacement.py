@@ -15,7 +15,9 @@ import os
 from dataclasses import dataclass, replace
 from typing import Final
 
-from controller.codec import decode_snapshot, encode_snapshot
+from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ClusterState
 from controller.quorum import journal, library, snapshot
 from controller.quorum.applied import AppliedState
 from controller.quorum.bootstrap import MARK_NAME, MarkState, VoterMark, mark_version, write_mark
@@ -24,8 +26,6 @@ from controller.quorum.journal import Entry, Journal
 from controller.quorum.journal_format import Header
 from controller.quorum.snapshot import Snapshot, load_snapshot, write_snapshot
 from controller.quorum.voter_set import VoterSet
-from controller.rules import rules_of
-from controller.state import ClusterState
 from controller.state_machine import MetadataStateMachine
 from ottla.core.errors import ConfigError
 from storage.vfs import Vfs, read_file, replace_file

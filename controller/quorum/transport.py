@@ -21,12 +21,12 @@ import logging
 import time
 from collections.abc import Mapping, Sequence
 
+from controller.decisions.upgrades import Software
 from controller.quorum.dialing import Peer
 from controller.quorum.listening import RaftListener
 from controller.quorum.messages import Events, Identity, Message
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
-from controller.upgrades import Software
 from ottla.core.addresses import Address
 from ottla.core.problems import Problem
 

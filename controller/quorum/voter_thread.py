@@ -19,7 +19,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 
+from controller.decisions.upgrades import THIS_RELEASE, Software
 from controller.generated import raft_pb2
+from controller.metadata.rules import LEVEL_FIRST
 from controller.quorum import library
 from controller.quorum.applied import AppliedState
 from controller.quorum.auto_join import AutoJoin, JoinPolicy
@@ -53,9 +55,7 @@ from controller.quorum.tls import QuorumTls
 from controller.quorum.transport import Identity, Transport
 from controller.quorum.voter_files import VoterFiles
 from controller.quorum.voter_set import VoterSet, founders
-from controller.rules import LEVEL_FIRST
 from controller.timeouts import Stall
-from controller.upgrades import THIS_RELEASE, Software
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid

@@ -12,19 +12,19 @@ import random
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from controller.codec import (
+from controller.decisions.commands import apply
+from controller.decisions.removal_commands import verifier_of
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import (
     decode_snapshot,
     encode_snapshot,
     record_from_message,
     record_message,
     token_from_message,
 )
-from controller.commands import apply
-from controller.elections import awaits_log_ends
-from controller.generated import metadata_pb2 as pb
-from controller.removal_commands import verifier_of
-from controller.rules import LEVEL_MAX, rules_of
-from controller.state import ClusterState, PartitionMetadata
+from controller.metadata.rules import LEVEL_MAX, rules_of
+from controller.metadata.state import ClusterState, PartitionMetadata
+from controller.partitions.elections import awaits_log_ends
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import Uuid, random_uuid
 

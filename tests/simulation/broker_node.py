@@ -45,7 +45,7 @@ from broker.replication.replica import Replica
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.isr import IsrChange
 from controller.callers import PlaintextCaller
-from controller.state import Endpoint
+from controller.metadata.state import Endpoint
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, random_uuid
 from ottla.protocol.api import ApiKey

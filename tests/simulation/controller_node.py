@@ -8,11 +8,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
 from typing import Any
 
+from controller.decisions.upgrades import Software
+from controller.metadata.state import Record
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
-from controller.state import Record
 from controller.state_machine import Applied, Crossing, Event, MetadataStateMachine
-from controller.upgrades import Software
 from ottla.core.errors import ConfigError
 from tests.simulation.loop import Process
 from tests.simulation.network import Host, Network

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from broker.coordinators.runtime.topic_settings import TRANSACTIONS
-from controller.state import SHARE_STATE_TOPIC
+from controller.metadata.state import SHARE_STATE_TOPIC
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.delete_records_request import (
     DeleteRecordsPartition,

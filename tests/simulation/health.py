@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from controller.rules import LEVEL_MAX, RULES_FEATURE, rules_of
+from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE, rules_of
 from tests.simulation.ledger import Violation
 
 if TYPE_CHECKING:

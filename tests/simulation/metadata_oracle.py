@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from controller.commands import decide
+from controller.decisions.commands import decide
 from controller.generated import metadata_pb2 as pb
-from controller.state import (
+from controller.metadata.state import (
     BrokerRegistration,
     ClusterState,
     ConfigsChanged,

@@ -19,10 +19,12 @@ from broker.replication.state.isr import CommittedIsr, IsrChange, PendingExpand,
 from broker.replication.state.partition_machine import PartitionMachine
 from broker.replication.state.progress import FollowerProgress, PartitionView
 from broker.replication.stream.truncation import Matched, Verdict, decide_verdict
-from controller import broker_commands, elections, partition_commands, quota_commands, service
+from controller import service
+from controller.decisions import broker_commands, partition_commands, quota_commands
 from controller.generated import metadata_pb2 as pb
-from controller.rules import rules_of
-from controller.state import ClusterState, PartitionMetadata
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ClusterState, PartitionMetadata
+from controller.partitions import elections
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import BatchHeader
 from storage.directories import marks

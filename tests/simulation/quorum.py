@@ -13,7 +13,8 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from controller.codec import decode_snapshot
+from controller.decisions.upgrades import THIS_RELEASE, Software
+from controller.metadata.codec import decode_snapshot
 from controller.quorum.metadata_log import (
     Leadership,
     NotLeader,
@@ -23,7 +24,6 @@ from controller.quorum.metadata_log import (
     StateMachine,
 )
 from controller.quorum.replacement import StoredVoter
-from controller.upgrades import THIS_RELEASE, Software
 from ottla.core.addresses import Address
 from tests.simulation.loop import PROCESS, Process, VirtualLoop
 from tests.simulation.network import Network

@@ -6,8 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from broker.control.client import ControllerClient
-from controller.rules import LEVEL_MAX, RULES_FEATURE, rules_of
-from controller.upgrades import THIS_RELEASE
+from controller.decisions.upgrades import THIS_RELEASE
+from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE, rules_of
 from ottla.core.errors import ErrorCode
 from ottla.core.quota_types import IP
 

@@ -19,8 +19,8 @@ import storage.segments.write_queue
 from broker.control.requests import NewTopic
 from broker.replication.partition import Partition
 from broker.replication.state import disk_delay, partition_machine
+from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE
 from controller.settings import ControllerSettings
-from controller.upgrades import FIRST_RELEASE, THIS_RELEASE
 from ottla.core import checked
 from ottla.core.errors import ErrorCode
 from ottla.core.slicing import guard

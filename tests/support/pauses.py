@@ -11,7 +11,7 @@ from unittest import mock
 
 from broker.control import metadata_cache
 from broker.replication import assigned_partitions
-from controller import codec, staging
+from controller.metadata import codec, staging
 from ottla.core.slicing import Work, current_work, guard, steps
 
 

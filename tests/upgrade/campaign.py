@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from controller.rules import LEVEL_MAX
+from controller.metadata.rules import LEVEL_MAX
 from ottla.client.admin import Admin
 from tests.chaos.availability import Injury
 from tests.chaos.campaign import MEMBERS, Campaign, Failure

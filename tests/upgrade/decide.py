@@ -25,14 +25,20 @@ def answer(source: BinaryIO, target: BinaryIO) -> None:
         from ottla_server import open_rooms
 
         open_rooms()
-    from controller.codec import decode_snapshot, record_message
     from controller.generated import metadata_pb2 as pb
-    from controller.state import ClusterState
 
     try:
-        from controller.commands import decide
-    except ImportError:  # 0.1.0 and 0.2.0
-        from controller.decide import decide
+        from controller.decisions.commands import decide
+        from controller.metadata.codec import decode_snapshot, record_message
+        from controller.metadata.state import ClusterState
+    except ImportError:  # up to 0.4.0
+        from controller.codec import decode_snapshot, record_message
+        from controller.state import ClusterState
+
+        try:
+            from controller.commands import decide
+        except ImportError:  # 0.1.0 and 0.2.0
+            from controller.decide import decide
 
     state = ClusterState()
     while header := source.read(FRAME.size):

@@ -12,14 +12,14 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from controller.codec import record_from_message
 from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import record_from_message
+from controller.metadata.state import Record
 from controller.quorum.applied import AppliedState
 from controller.quorum.journal import Journal
 from controller.quorum.journal_format import scan
 from controller.quorum.library import REGULAR
 from controller.quorum.snapshot import load_snapshot
-from controller.state import Record
 from storage.vfs.interface import read_file
 from storage.vfs.real import OsVfs
 from tests.upgrade.decide import COMMAND, FRAME, LENGTH, SNAPSHOT

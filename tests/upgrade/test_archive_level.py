@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from controller.rules import LEVEL_MAX
+from controller.metadata.rules import LEVEL_MAX
 from ottla.client import Admin
 from ottla.core.errors import ProtocolError
 from storage.archive.manifests import latest_manifest

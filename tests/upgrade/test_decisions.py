@@ -10,11 +10,11 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from controller.codec import encode_snapshot
-from controller.commands import apply
-from controller.features import FEATURES
+from controller.decisions.commands import apply
+from controller.decisions.features import FEATURES
 from controller.generated import metadata_pb2 as pb
-from controller.state import ClusterState
+from controller.metadata.codec import encode_snapshot
+from controller.metadata.state import ClusterState
 from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.group_configs import GROUP_CONFIGS
 from ottla.core.topic_configs import TOPIC_CONFIGS

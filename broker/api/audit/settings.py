@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from controller.state import INTERNAL_TOPICS
+from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.identifiers import topic_name_fault
 from storage.setting_fields import setting
 

@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.control.requests import NewPartitions, NewTopic
-from controller.demotion import drained_brokers
-from controller.rules import rules_of
-from controller.state import TopicMetadata
+from controller.metadata.rules import rules_of
+from controller.metadata.state import TopicMetadata
+from controller.partitions.demotion import drained_brokers
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 

@@ -17,8 +17,8 @@ from broker.api.configs.loggers import alter_loggers
 from broker.api.configs.resources import BROKER_LOGGER_TYPE, check_name, kind_of
 from broker.api.configs.tiering import Broker, check_tiering
 from broker.control.commands import ask
-from controller.bounds import check_count
-from controller.state import GROUP, TOPIC
+from controller.decisions.bounds import check_count
+from controller.metadata.state import GROUP, TOPIC
 from ottla.core.config_changes import ConfigChange
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -24,8 +24,8 @@ from typing import Final
 from broker.common.settings.declared import declared, text_of, values
 from broker.common.settings.kafka import OTHER_NAMES
 from controller.generated import control_pb2
-from controller.rules import rules_of
-from controller.state import ALL_BROKERS, BROKER, MIN_INSYNC_REPLICAS, ClusterState
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ALL_BROKERS, BROKER, MIN_INSYNC_REPLICAS, ClusterState
 from ottla import __version__
 from ottla.core.broker_configs import (
     ALTER_LOG_DIRS_RATE,

@@ -13,7 +13,7 @@ from broker.api.security.access import CLUSTER_NAME, Access, Operation, Resource
 from broker.api.security.authorizer import Authorizer
 from broker.api.security.permissions import Permission
 from broker.api.security.session import Session
-from controller.state import BROKER, CLIENT_METRICS, GROUP, TOPIC
+from controller.metadata.state import BROKER, CLIENT_METRICS, GROUP, TOPIC
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import topic_name_fault
 

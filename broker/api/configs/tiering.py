@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Protocol
 
-from controller.state import TOPIC
+from controller.metadata.state import TOPIC
 from ottla.core.config_spec import split_list
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.topic_configs import (

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from controller.state import ClusterState
+    from controller.metadata.state import ClusterState
 
 LINGER_MS: Final = 5_000
 DEAD_MS_MAX: Final = 3_000

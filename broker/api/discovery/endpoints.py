@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
-    from controller.state import ClusterState, Endpoint
+    from controller.metadata.state import ClusterState, Endpoint
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from ottla.core.errors import ProtocolError
 if TYPE_CHECKING:
     from broker.api.discovery.departures import Departures
     from broker.control.metadata_cache import MetadataCache
-    from controller.fencing import Refuses
+    from controller.active.fencing import Refuses
     from ottla.core.clock import Clock
 
 FRESH_MS: Final = 20
@@ -33,8 +33,8 @@ class PeerCheck:
     leader again, librdkafka retries only at its next refresh of all topics, up to a second later.
 
     This broker therefore connects to each leader before it responds. A refused connection proves
-    that the leader is dead, as it does for the controller (controller/fencing.py). Silence or a
-    slow response proves nothing. If a leader is dead, the response waits briefly until the
+    that the leader is dead, as it does for the controller (controller/active/fencing.py). Silence
+    or a slow response proves nothing. If a leader is dead, the response waits briefly until the
     controller has fenced it, so that the response can name the new leader.
 
     Metadata requests are rare. If there are many, each broker is checked once in `FRESH_MS`.

@@ -20,8 +20,8 @@ from broker.api.security.sasl.credentials import Credentials, Derivations
 from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck
 from broker.api.security.sasl.plain import PlainExchange
 from broker.control.commands import ask
-from controller.account_commands import GROUPS_MAX
-from controller.bounds import check_count
+from controller.decisions.account_commands import GROUPS_MAX
+from controller.decisions.bounds import check_count
 from controller.generated import metadata_pb2 as pb
 from ottla.core.accounts import CURRENT_PASSWORD, CUT_OFF, JOIN, LEAVE, USERS, Account
 from ottla.core.config_changes import ConfigOperation
@@ -38,7 +38,7 @@ from ottla.protocol.messages.incremental_alter_configs_response import (
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.api.security.session import Session
-    from controller.state import ClusterState
+    from controller.metadata.state import ClusterState
     from ottla.protocol.messages.incremental_alter_configs_request import (
         AlterableConfig,
         AlterConfigsResource,

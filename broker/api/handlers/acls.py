@@ -22,8 +22,8 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.authorizer import no_authorizer
 from broker.control.commands import ask
 from broker.control.security_admin import AclResult
-from controller.bounds import check_count
-from controller.rules import rules_of
+from controller.decisions.bounds import check_count
+from controller.metadata.rules import rules_of
 from ottla.core.acls import Acl, AclFilter, AclPermission, PatternType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import ask
-from controller.bounds import check_count
+from controller.decisions.bounds import check_count
 from ottla.core.errors import ErrorCode
 from ottla.core.scram import ScramCredential, ScramMechanism
 from ottla.core.slicing import paced

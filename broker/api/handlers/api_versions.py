@@ -24,7 +24,13 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import Handler, HandlerSpec, RequestContext
-from controller.features import FEATURES, FOLLOWING, IMPLIED, finalized_levels, following_levels
+from controller.decisions.features import (
+    FEATURES,
+    FOLLOWING,
+    IMPLIED,
+    finalized_levels,
+    following_levels,
+)
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest

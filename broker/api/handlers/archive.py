@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, assert_never
 from broker.api.handlers.calls import arguments_of, check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.visible_topics import VisibleTopics
-from controller.archive_commands import check_level, not_finished
+from controller.decisions.archive_commands import check_level, not_finished
 from ottla.core.archive_names import ARCHIVE, ARGUMENTS
 from ottla.core.backup import (
     Action,

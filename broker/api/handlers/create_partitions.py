@@ -12,7 +12,7 @@ from broker.api.quotas.client_quotas import MutationQuota
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import ask, bounded_timeout, repeated
 from broker.control.requests import NewPartitions
-from controller.bounds import check_count
+from controller.decisions.bounds import check_count
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey

@@ -24,7 +24,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.control.commands import ask, bounded_timeout, repeated
 from broker.control.requests import NewTopic, TopicResult
-from controller.bounds import check_count
+from controller.decisions.bounds import check_count
 from ottla.core.deleted_topics import UNDELETE
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced

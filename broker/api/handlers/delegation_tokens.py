@@ -20,8 +20,8 @@ from broker.api.security.delegation_tokens import DelegationTokens
 from broker.api.security.permissions import Permission
 from broker.api.security.session import Session
 from broker.control.commands import ask
-from controller.bounds import check_count
-from controller.state import DelegationToken
+from controller.decisions.bounds import check_count
+from controller.metadata.state import DelegationToken
 from ottla.core.authorization import Rule
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -23,7 +23,7 @@ from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import ask, bounded_timeout
 from broker.replication.leader.record_deletion import check_deletion, delete_before, needs_floor
-from controller.deletion_commands import check_unprotected
+from controller.decisions.deletion_commands import check_unprotected
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey

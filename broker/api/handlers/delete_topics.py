@@ -29,7 +29,7 @@ from ottla.protocol.messages.delete_topics_response import (
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from controller.state import TopicMetadata
+    from controller.metadata.state import TopicMetadata
 
 
 _DELETION_DISABLED_SINCE: Final = 3

@@ -15,7 +15,7 @@ from broker.api.configs.entries import FROM_TOPIC
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.control.requests import NewTopic, Undelete
-from controller.deletion_commands import not_undeletable
+from controller.decisions.deletion_commands import not_undeletable
 from ottla.core.config_spec import ConfigType
 from ottla.core.deleted_topics import UNDELETE, UndeletableTopic, deleted_name
 from ottla.core.errors import ErrorCode, ProtocolError

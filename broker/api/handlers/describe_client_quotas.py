@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from controller.state import QuotaEntity
+from controller.metadata.state import QuotaEntity
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.quota_types import IP, QUOTA_TYPES
 from ottla.core.slicing import paced

@@ -48,8 +48,8 @@ from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, ResourceType
 from broker.control.commands import ask
 from broker.shares.state.interfaces import ShareKey
-from controller.bounds import check_count
-from controller.state import ALL_BROKERS, CLIENT_METRICS, GROUP, TOPIC
+from controller.decisions.bounds import check_count
+from controller.metadata.state import ALL_BROKERS, CLIENT_METRICS, GROUP, TOPIC
 from ottla.core.accounts import USERS
 from ottla.core.archive_names import MIRROR_SETTING, RETENTION_SUSPENDED
 from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS

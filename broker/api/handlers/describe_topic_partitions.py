@@ -31,7 +31,7 @@ from ottla.protocol.messages.describe_topic_partitions_response import (
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from controller.state import PartitionMetadata, TopicMetadata
+    from controller.metadata.state import PartitionMetadata, TopicMetadata
 
 PARTITIONS_MAX: Final = 2_000
 """The most partitions in one response. Kafka's setting is max.request.partition.size.limit."""

@@ -26,7 +26,7 @@ from ottla.protocol.messages.describe_user_scram_credentials_response import (
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from controller.state import ClusterState
+    from controller.metadata.state import ClusterState
 
 
 def handle(

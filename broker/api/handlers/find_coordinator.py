@@ -17,7 +17,7 @@ from broker.api.discovery.endpoints import live_endpoint
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
-from controller.bounds import NAME_BYTES_MAX
+from controller.decisions.bounds import NAME_BYTES_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced, pause
 from ottla.protocol.api import ApiKey

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.calls import check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
-from controller.healing_policy import LEVEL
-from controller.rules import level_fault
+from controller.metadata.rules import level_fault
+from controller.partitions.healing_policy import LEVEL
 from ottla.core.archive_names import HEALING
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
-from controller.state import PartitionMetadata, TopicMetadata
+from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_partition_reassignments_request import (

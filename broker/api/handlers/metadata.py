@@ -36,7 +36,7 @@ from broker.api.security.authorizer import authorized_operations
 from broker.api.security.forwarded import ON_DEMAND_CATCH_UP_MS
 from broker.api.security.permissions import Permission
 from broker.control.topic_creation import NAMES_MAX
-from controller.state import INTERNAL_TOPICS
+from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, topic_name_fault
 from ottla.core.slicing import paced, paced_sorted, pause
@@ -52,7 +52,7 @@ from ottla.protocol.stepwise import Stepwise
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from controller.state import ClusterState, PartitionMetadata, TopicMetadata
+    from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
     from ottla.protocol.messages.describe_topic_partitions_response import (
         DescribeTopicPartitionsResponseTopic,
     )

@@ -14,7 +14,7 @@ from broker.api.handlers.calls import arguments_of, check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.api.security.visible_topics import VisibleTopics
-from controller.mirror_commands import check_level
+from controller.decisions.mirror_commands import check_level
 from ottla.core.archive_names import MIRROR, MIRROR_ARGUMENTS
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.calls import arguments_of, check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.visible_topics import DESCRIBABLE, VisibleTopics
-from controller.broker_commands import check_unregistration
-from controller.rules import level_fault
+from controller.decisions.broker_commands import check_unregistration
+from controller.metadata.rules import level_fault
 from ottla.core.archive_names import MOVES, MOVES_ARGUMENTS
 from ottla.core.backup import as_json
 from ottla.core.config_spec import shown
@@ -29,7 +29,7 @@ from storage.runtime.interpreter import compute_in_thread
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.api.security.session import Session
-    from controller.state import ClusterState
+    from controller.metadata.state import ClusterState
     from ottla.protocol.messages.incremental_alter_configs_request import AlterConfigsResource
 
 CALL_MS_MAX: Final = 25_000

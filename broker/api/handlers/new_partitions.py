@@ -26,7 +26,7 @@ from ottla.core.slicing import wait
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.api.security.session import Session
-    from controller.state import PartitionMetadata
+    from controller.metadata.state import PartitionMetadata
 
 CATCH_UP_MS_MAX: Final = 1_000
 WAIT_MS_MIN: Final = 1_000

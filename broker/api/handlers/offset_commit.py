@@ -34,7 +34,7 @@ from ottla.protocol.messages.offset_commit_response import (
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from controller.state import TopicMetadata
+    from controller.metadata.state import TopicMetadata
 
 _MEMBER_EPOCHS: Final = 9
 _BY_ID: Final = 10

@@ -14,7 +14,7 @@ from broker.shares.delivery.acknowledgements import AcknowledgementBatch
 from broker.shares.delivery.leader import ShareLeader
 from broker.shares.delivery.sessions import SESSION_PARTITIONS_MAX, Member, ShareRequest
 from broker.shares.state.interfaces import ShareKey
-from controller.rules import RULES_FEATURE, rules_of
+from controller.metadata.rules import RULES_FEATURE, rules_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import pause

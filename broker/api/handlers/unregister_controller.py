@@ -1,7 +1,7 @@
 """UnregisterController (key 94), version 0: forget a controller that has left the quorum.
 
 A voter is refused with INVALID_REQUEST, an unknown node with CONTROLLER_ID_NOT_REGISTERED. The
-active controller decides (controller/voters.py).
+active controller decides (controller/active/voters.py).
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import ask
-from controller.rules import RULES_FEATURE, rules_of
+from controller.metadata.rules import RULES_FEATURE, rules_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.unregister_controller_request import UnregisterControllerRequest

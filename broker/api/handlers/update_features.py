@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import ask, bounded_timeout
-from controller.bounds import check_count
+from controller.decisions.bounds import check_count
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey

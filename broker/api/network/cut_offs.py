@@ -1,4 +1,4 @@
-"""Closes the connections of users who are cut off (controller/account_commands.py).
+"""Closes the connections of users who are cut off (controller/decisions/account_commands.py).
 
 It also ends logins that are under way with a credential that was just replaced. A client could
 otherwise pause in the middle of SCRAM, and finish with the old password later.

@@ -9,8 +9,8 @@ from typing import Final, TypeAlias
 
 from broker.api.quotas.rate import WINDOW_MS, WINDOWS, WindowedRate
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from controller.quota_commands import CONNECTION_RATE
-from controller.state import QuotaEntity
+from controller.decisions.quota_commands import CONNECTION_RATE
+from controller.metadata.state import QuotaEntity
 from ottla.core.clock import Clock
 from ottla.core.quota_types import IP
 

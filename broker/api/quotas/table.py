@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from controller.state import QuotaEntity
+from controller.metadata.state import QuotaEntity
 from ottla.core.quota_types import CLIENT_ID, USER
 
 RESOLVED_MAX: Final = 10_000

@@ -21,8 +21,8 @@ from broker.api.security.session import Rights, Session
 from broker.common import resolved
 from broker.common.long_lived import LongLived
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from controller.staging import RECORDS_PER_STEP
-from controller.state import AclAdded, AclRemoved
+from controller.metadata.staging import RECORDS_PER_STEP
+from controller.metadata.state import AclAdded, AclRemoved
 from ottla.core.acls import SUPPORTED_OPERATIONS
 from ottla.core.authorization import AccessRules, ClientRules, Decision, Rule
 from ottla.core.errors import ErrorCode, ProtocolError

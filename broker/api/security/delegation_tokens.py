@@ -11,7 +11,7 @@ from typing import Final
 from broker.api.security.sasl.credentials import Derivations, TokenCredential
 from broker.api.security.sasl.exchange import CannotCheck
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from controller.state import DelegationToken
+from controller.metadata.state import DelegationToken
 from ottla.core.clock import Clock
 from ottla.core.scram import ScramCredential, ScramMechanism, new_salt
 

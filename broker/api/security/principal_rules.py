@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from broker.api.security.distinguished_name import subject_name
-from controller.expressions import compile_expression
+from controller.decisions.expressions import compile_expression
 
 _RULE: Final = re.compile(
     r"DEFAULT|RULE:(?P<pattern>(?:\\.|[^\\/])*)/(?P<replacement>(?:\\.|[^\\/])*)/(?P<case>[LU]?)",

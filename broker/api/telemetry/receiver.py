@@ -14,7 +14,7 @@ from broker.api.telemetry.otlp import Reading, read
 from broker.api.telemetry.series import CLIENT_SERIES_MAX, ClientSeries
 from broker.api.telemetry.subscriptions import Subscriptions
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from controller.state import CLIENT_METRICS
+from controller.metadata.state import CLIENT_METRICS
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 import crc32c
 
-from controller.expressions import ClientMatch
+from controller.decisions.expressions import ClientMatch
 from ottla.core.client_metrics_configs import (
     ALL_METRICS,
     INTERVAL_MS,

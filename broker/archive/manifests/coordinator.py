@@ -34,8 +34,8 @@ from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView
 from broker.common.settings.archive import ArchiveSettings
 from broker.generated import archiving_pb2 as pb
-from controller.rules import level_fault, rules_of
-from controller.state import ClusterState, TopicMetadata
+from controller.metadata.rules import level_fault, rules_of
+from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -11,8 +11,8 @@ from broker.archive import selection
 from broker.archive.cuts import TRANSACTION_TOPIC, Cut, Position
 from broker.archive.uploads import planning
 from broker.generated.archiving_pb2 import Range, RangeResult
-from controller.rules import rules_of
-from controller.state import TOPIC, ClusterState, TopicMetadata
+from controller.metadata.rules import rules_of
+from controller.metadata.state import TOPIC, ClusterState, TopicMetadata
 from ottla.core.clock import Clock, expiry_timestamp_ms, node_timestamp_ms
 from ottla.core.problems import named
 from ottla.core.slicing import Work, paced

@@ -9,7 +9,7 @@ from typing import Final
 
 from broker.archive.notes import listed
 from broker.archive.points.point_choice import time_text
-from controller.state import INTERNAL_TOPICS
+from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import DecodeError
 from ottla.core.slicing import Work, paced
 from ottla.record.batch import HEADER_SIZE, iter_headers

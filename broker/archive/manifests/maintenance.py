@@ -19,7 +19,7 @@ from broker.archive.membership import ForeignArchive, OlderArchive
 from broker.archive.points import expiry
 from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView
-from controller.rules import level_fault, rules_of
+from controller.metadata.rules import level_fault, rules_of
 from ottla.core.clock import Clock
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -14,7 +14,7 @@ from itertools import pairwise
 from broker.archive.membership import list_pins
 from broker.archive.points import expiry
 from broker.common.settings.archive import ArchiveSettings
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.units import time_text

@@ -27,7 +27,7 @@ from broker.archive.manifests.ancestry import shared_generation
 from broker.archive.manifests.draft import cut_at
 from broker.archive.membership import history_id
 from broker.archive.notes import listed
-from controller.state import ClusterState, TopicMetadata
+from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.archive import layout
 from storage.archive.manifests import latest_manifest, read_message, read_page

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from broker.archive.notes import Notes
 from broker.archive.points.topic_defaults import BUILT_IN
 from broker.control.commands import in_parts
-from controller.codec import FORMAT_VERSION, decode_snapshot, record_message
 from controller.generated import metadata_pb2 as pb
-from controller.state import (
+from controller.metadata.codec import FORMAT_VERSION, decode_snapshot, record_message
+from controller.metadata.state import (
     ALL_BROKERS,
     BROKER,
     CLIENT_METRICS,

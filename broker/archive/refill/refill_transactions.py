@@ -22,7 +22,7 @@ from storage.archive import layout
 
 if TYPE_CHECKING:
     from broker.replication.replica import Replica
-    from controller.state import ClusterState
+    from controller.metadata.state import ClusterState
     from storage.generated.archive_pb2 import Manifest, Partition
 
 logger = logging.getLogger(__name__)

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from broker.archive.remote import RemoteTier
     from broker.replication.leader.cold_reads import SliceReader
     from broker.replication.replica import Replica
-    from controller.state import PartitionMetadata
+    from controller.metadata.state import PartitionMetadata
     from ottla.core.clock import Clock
     from storage.generated.archive_pb2 import Partition as Archived
     from storage.log.log import Log

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from broker.control.client import ControllerClient
-from controller.state import TOPIC, ClusterState, TopicMetadata
+from controller.metadata.state import TOPIC, ClusterState, TopicMetadata
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from broker.archive.points import cluster_settings
-from controller import state
+from controller.metadata import state
 from ottla.core.broker_configs import broker_configs_fault
 from ottla.core.client_metrics_configs import client_metrics_configs_fault
 from ottla.core.group_configs import group_configs_fault

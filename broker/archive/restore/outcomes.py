@@ -10,7 +10,7 @@ from typing import Protocol
 from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.notes import Notes
 from broker.control.metadata_cache import MetadataCache
-from controller.rules import rules_of
+from controller.metadata.rules import rules_of
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
 from storage.archive.store import ArchiveError, Store

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from broker.archive.view import ArchiveView
 from broker.replication.manager import ReplicaManager
-from controller.state import TopicMetadata
+from controller.metadata.state import TopicMetadata
 from ottla.core.backup import Expired
 from ottla.core.clock import node_timestamp_ms
 from ottla.core.slicing import paced

@@ -18,7 +18,7 @@ from typing import Final
 from broker.common.restore_mark import PRODUCER_ID_MARGIN
 from broker.control.client import ControllerClient
 from broker.control.metadata_cache import MetadataCache
-from controller.rules import rules_of
+from controller.metadata.rules import rules_of
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError

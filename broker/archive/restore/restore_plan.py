@@ -8,7 +8,7 @@ from typing import Final
 from broker.archive.notes import Notes
 from broker.archive.points.topic_defaults import BUILT_IN, kept_settings
 from broker.control.requests import RestoredTopic
-from controller.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS
+from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS
 from ottla.core.identifiers import Uuid
 from ottla.core.topic_configs import (
     FOLLOWER_THROTTLED_REPLICAS,

@@ -45,8 +45,8 @@ from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import RestoredTopic
 from broker.generated.archiving_pb2 import Request, Restoring, RestoringQuestion
 from broker.replication.manager import ReplicaManager
-from controller.rules import rules_of
-from controller.state import (
+from controller.metadata.rules import rules_of
+from controller.metadata.state import (
     ALL_BROKERS,
     BROKER,
     INTERNAL_TOPICS,

@@ -18,7 +18,7 @@ from typing import Final, TypeVar
 from broker.common.restore_mark import RESTORE_MARK_KEY
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
-from controller.state import Restore, TopicMetadata
+from controller.metadata.state import Restore, TopicMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError

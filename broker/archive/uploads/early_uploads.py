@@ -26,7 +26,7 @@ from storage.generated.archive_pb2 import Partition as ArchivedPartition
 if TYPE_CHECKING:
     from broker.replication.manager import ReplicaManager
     from broker.replication.partition import Partition
-    from controller.state import ClusterState
+    from controller.metadata.state import ClusterState
 
 logger = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ import grpc.aio
 
 from broker.common.addresses import Address
 from controller.channels import RetiredChannels, open_channel
-from controller.state import BrokerRegistration, ClusterState
+from controller.metadata.state import BrokerRegistration, ClusterState
 
 RENEWAL_SECONDS: Final = 1.0
 """A channel that cannot connect is kept for this long, with its own pauses between attempts."""

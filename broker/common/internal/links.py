@@ -18,7 +18,7 @@ from broker.common.internal.dialing import open_call
 from broker.common.internal.stream import Http2Stream, StreamClosed
 from broker.generated.links_pb2 import Call, Hello, Reply
 from controller.channels import MESSAGE_BYTES_MAX
-from controller.state import BrokerRegistration, ClusterState
+from controller.metadata.state import BrokerRegistration, ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
 
 SERVICE: Final = "ottla.links.v1.Links"

@@ -15,7 +15,7 @@ from controller.callers import (
     certificate_fault,
     names_a_node,
 )
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from ottla.core.certificates.names import identity
 
 logger = logging.getLogger(__name__)

@@ -44,7 +44,7 @@ from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
 from broker.coordinators.runtime.topic_settings import MetadataSource, record_bytes_max
 from broker.replication.interfaces import LeadershipChange, TransactionMarker
-from controller.state import GROUP, PartitionMetadata, TopicMetadata
+from controller.metadata.state import GROUP, PartitionMetadata, TopicMetadata
 from ottla.core.broker_configs import ASSIGNMENT_INTERVALS
 from ottla.core.clock import Clock
 from ottla.core.deleted_topics import is_deleted_name

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 from broker.control.requests import NewTopic, TopicResult
 from broker.coordinators.runtime.topic_settings import MIN_ISR, OFFSETS, MetadataSource, settings_of
-from controller.state import TopicMetadata
+from controller.metadata.state import TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)

@@ -10,7 +10,7 @@ from broker.coordinators.runtime.internal_topic import InternalTopic, wait_until
 from broker.coordinators.runtime.machine import Ticket, Turn
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import MachineT
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.hashing import coordinator_partition
 

@@ -28,7 +28,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
-from controller.state import SHARE_STATE_TOPIC, TOPIC, ClusterState
+from controller.metadata.state import SHARE_STATE_TOPIC, TOPIC, ClusterState
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ProtocolError
 

@@ -24,7 +24,7 @@ from broker.generated.transactions_pb2 import (
 )
 from broker.generated.transactions_pb2_grpc import TransactionsStub
 from broker.replication.interfaces import TransactionMarker
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from broker.coordinators.transactions.records import VERSION_BUMPING, StoredTran
 from broker.coordinators.transactions.requests import Prepared
 from broker.coordinators.transactions.states import TransactionState
 from broker.replication.interfaces import TransactionMarker
-from controller.state import ClusterState, MissedMarker
+from controller.metadata.state import ClusterState, MissedMarker
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from broker.coordinators.transactions.interfaces import TopicPartition
 from broker.coordinators.transactions.records import StoredTransaction
-from controller.expressions import compile_expression
+from controller.decisions.expressions import compile_expression
 from ottla.core.errors import ErrorCode, ProtocolError
 
 PATTERN_LENGTH_MAX: Final = 4_096

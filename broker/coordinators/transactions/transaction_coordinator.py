@@ -41,7 +41,7 @@ from broker.coordinators.transactions.settings import TransactionSettings
 from broker.coordinators.transactions.states import TransactionState
 from broker.coordinators.transactions.waiting_requests import WaitingRequests
 from broker.replication.interfaces import LeadershipChange
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.runtime.memory import budget

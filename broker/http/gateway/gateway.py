@@ -34,7 +34,7 @@ from broker.generated.gateway_pb2 import (
 from broker.http.gateway import reports
 from broker.http.gateway.forwarding import Forwarding, not_serving
 from broker.server.broker import Broker
-from controller.rules import level_fault
+from controller.metadata.rules import level_fault
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import Work, run_coroutine
 

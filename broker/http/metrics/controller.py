@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.http.metrics.families import Family, with_series
-from controller.demotion import demoted_brokers, preferred_leader
 from controller.mover.mover import Mover
+from controller.partitions.demotion import demoted_brokers, preferred_leader
 from controller.quorum.raft_log import RaftMetadataLog
 from controller.service import ControllerService
 from ottla.core.healing import STATES

@@ -21,7 +21,7 @@ from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
 from broker.replication.state.partition_machine import Role
 from broker.replication.traffic import TopicTraffic
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from ottla.core.clock import Clock
 from ottla.core.lag import lag_of
 from storage.log.log import Log

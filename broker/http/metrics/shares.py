@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
     from broker.shares.delivery.loaded import LoadedPartitions
     from broker.shares.state.machine import ShareStateMachine
-    from controller.state import ClusterState
+    from controller.metadata.state import ClusterState
 
 _COUNTERS: Final = (
     ("acquired", "ottla_share_acquired_records", "Deliveries of records, repeated ones included."),

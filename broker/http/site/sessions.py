@@ -20,7 +20,7 @@ from collections import OrderedDict
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.gateway_pb2 import ConsoleSession
-from controller.rules import rules_of
+from controller.metadata.rules import rules_of
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ProtocolError
 

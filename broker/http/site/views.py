@@ -25,7 +25,7 @@ from broker.http.site.logs import log_facts
 from broker.http.site.messages import AccessRules, BrokerRow, Disk, Health, Lags, TopicRow
 from broker.http.site.problems import Problem
 from broker.server.settings import NodeSettings
-from controller.state import BrokerRegistration, TopicMetadata
+from controller.metadata.state import BrokerRegistration, TopicMetadata
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import Work, for_each, paced, pause, run_coroutine

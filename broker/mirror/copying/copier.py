@@ -17,7 +17,7 @@ from broker.mirror.copying.routing import Router
 from broker.mirror.source import Source
 from broker.replication.leader.record_deletion import advance_start, needs_floor
 from broker.replication.throttle import UNLIMITED
-from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from ottla.core.errors import ProtocolError
 from ottla.core.slicing import for_each
 

@@ -18,8 +18,8 @@ from broker.mirror.reporting.verify_records import compare_records
 from broker.mirror.source import Source, SourceError
 from broker.mirror.syncing import topics
 from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
-from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
-from controller.state import TOPIC
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
+from controller.metadata.state import TOPIC
 from ottla.client.leaders import TopicPartition
 from ottla.client.model import OffsetSpec, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError

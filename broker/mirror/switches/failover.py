@@ -26,8 +26,8 @@ from broker.mirror.switches.switch_state import (
 )
 from broker.mirror.switches.tails import PRODUCERS_MAX, Faults, Tail, Tails, sentences, uncommitted
 from broker.mirror.syncing.topics import local_defaults
-from controller.mirror_state import MirroredTopic, MirrorState
-from controller.state import TOPIC
+from controller.metadata.mirror_state import MirroredTopic, MirrorState
+from controller.metadata.state import TOPIC
 from ottla.client.leaders import TopicPartition
 from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
 from ottla.core.problems import named

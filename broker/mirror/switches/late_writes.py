@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
 from broker.mirror.switches.switch_state import chosen, promoted
 from broker.mirror.syncing.topics import is_selected
-from controller.mirror_state import MirrorLink
+from controller.metadata.mirror_state import MirrorLink
 from ottla.client import mirror
 from ottla.client.cluster import Cluster
 from ottla.client.leaders import TopicPartition

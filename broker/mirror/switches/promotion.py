@@ -39,7 +39,7 @@ from broker.mirror.switches.switch_state import (
 from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted, unwritable
 from broker.mirror.syncing.clients import find_clients
 from broker.mirror.syncing.topics import is_recreated, is_selected
-from controller.mirror_state import MirroredTopic, MirrorState
+from controller.metadata.mirror_state import MirroredTopic, MirrorState
 from ottla.client.errors import sentence
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import SourceClient

@@ -26,9 +26,9 @@ from broker.mirror.switches.late_writes import read_promotion
 from broker.mirror.switches.switch_state import Refused, cause_of, chosen, in_state, refuse, store
 from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted
 from broker.mirror.syncing.topics import is_selected, new_mirrors, read_settings
-from controller.mirror_commands import check_link
-from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
-from controller.state import INTERNAL_TOPICS, ClusterState
+from controller.decisions.mirror_commands import check_link
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
+from controller.metadata.state import INTERNAL_TOPICS, ClusterState
 from ottla.client.cluster import Cluster
 from ottla.client.errors import sentence
 from ottla.client.leaders import TopicPartition

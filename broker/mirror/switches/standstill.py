@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from broker.archive.notes import listed
 from broker.mirror.source import Source, SourceTopics
 from broker.mirror.syncing.source_groups import SourceGroups, read_groups
-from controller.mirror_state import MirrorLink
+from controller.metadata.mirror_state import MirrorLink
 from ottla.client.leaders import TopicPartition
 from ottla.client.model import IsolationLevel
 from ottla.core.mirror import SourceClient

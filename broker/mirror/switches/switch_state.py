@@ -14,8 +14,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
-from controller.state import ClusterState
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
+from controller.metadata.state import ClusterState
 from ottla.core.backup import as_json, from_json
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError

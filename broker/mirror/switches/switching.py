@@ -30,7 +30,7 @@ from broker.mirror.switches.switch_state import (
 )
 from broker.mirror.switches.tails import Tails, sentences, unwritable
 from broker.mirror.syncing.rights import denied_to_all
-from controller.mirror_state import MirrorState
+from controller.metadata.mirror_state import MirrorState
 from ottla.core.backup import from_json
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import Action, Selection

@@ -21,7 +21,7 @@ from broker.mirror.syncing.source_groups import SourceGroups, read_groups
 from broker.mirror.syncing.topics import is_recreated, mirroring
 from broker.replication.remote_ends import PARTITIONS_MAX
 from broker.shares.state.interfaces import ShareKey, ShareState
-from controller.mirror_state import MirroredTopic, MirrorLink
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink
 from ottla.client.errors import sentence
 from ottla.client.leaders import TopicPartition
 from ottla.core.errors import ErrorCode, ProtocolError

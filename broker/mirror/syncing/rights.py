@@ -26,8 +26,8 @@ from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import Notes
 from broker.mirror.source import Source, SourceError, lacks_right
-from controller.mirror_state import MirrorLink, MirrorState
-from controller.state import INTERNAL_TOPICS, ClusterState
+from controller.metadata.mirror_state import MirrorLink, MirrorState
+from controller.metadata.state import INTERNAL_TOPICS, ClusterState
 from ottla.client.acls import describe_acls
 from ottla.client.cluster import Cluster
 from ottla.client.errors import UnsupportedApiError

@@ -20,7 +20,7 @@ from broker.mirror.syncing.groups import CopiedGroups, GroupCopier
 from broker.mirror.syncing.rights import sync_rights
 from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
 from broker.mirror.syncing.topics import TopicPlan, TopicSync, mirroring, unreadable
-from controller.mirror_state import MirrorLink
+from controller.metadata.mirror_state import MirrorLink
 from ottla.client.cluster import Cluster
 from ottla.client.errors import ConnectionLostError, sentence
 from ottla.client.leaders import TopicPartition

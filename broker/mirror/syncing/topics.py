@@ -15,8 +15,8 @@ from broker.archive.restore.restore_plan import LEADER_EPOCH_MARGIN
 from broker.mirror.admin import Followed, NewMirror
 from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
 from broker.mirror.status import DELETED
-from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
-from controller.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
+from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
 from ottla.client.cluster import Cluster
 from ottla.client.configs import ResourceKind
 from ottla.client.errors import protocol_error, sentence

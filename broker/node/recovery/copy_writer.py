@@ -21,7 +21,7 @@ from broker.node.recovery.metadata_copy import (
     read_quorum_mark,
     write_quorum_mark,
 )
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, DecodeError
 from storage import names

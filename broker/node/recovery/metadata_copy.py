@@ -13,7 +13,7 @@ Earlier releases ignore these files. A copy is replaced as a whole. It is little
     12  u64  controller epoch of the metadata
     20  u64  offset of the metadata
     28  u64  wall time of the write, in milliseconds
-    36       the metadata, as in a controller's snapshot (controller/codec.py)
+    36       the metadata, as in a controller's snapshot (controller/metadata/codec.py)
     -4  u32  CRC-32C of everything before
 """
 
@@ -26,8 +26,8 @@ from typing import Final
 
 from crc32c import crc32c
 
-from controller.codec import decode_snapshot, encode_snapshot
-from controller.state import ClusterState
+from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.state import ClusterState
 from ottla.core.errors import DecodeError
 from storage.errors import NewerFormat
 from storage.vfs import Vfs, read_file, replace_file

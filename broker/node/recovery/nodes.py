@@ -11,9 +11,9 @@ from broker.common.settings.loading import load
 from broker.node.recovery.recovery import NodeFolders
 from broker.server.settings import NodeSettings
 from broker.server.settings.loading import load_node_settings
-from controller.codec import scram_credential_from_message
+from controller.metadata.codec import scram_credential_from_message
+from controller.metadata.state import ScramCredentialChanged
 from controller.quorum.first_users import new_user
-from controller.state import ScramCredentialChanged
 from ottla.cli.folder import existing_cluster
 from ottla.cli.output import note
 from ottla.client.cluster_settings import read_secret

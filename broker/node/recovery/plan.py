@@ -16,12 +16,11 @@ from typing import Final
 
 from broker.node.recovery.inventory import Inventory
 from broker.node.recovery.topics import Brokers, RecoveredTopic, recover_topics, without_leader
-from controller.broker_commands import PRODUCER_ID_BLOCK
-from controller.goals import GoalState
-from controller.mirror_state import MirroredTopicRemoved
-from controller.quorum.replacement import StoredVoter
-from controller.rules import RULES_FEATURE
-from controller.state import (
+from controller.decisions.broker_commands import PRODUCER_ID_BLOCK
+from controller.metadata.goals import GoalState
+from controller.metadata.mirror_state import MirroredTopicRemoved
+from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import (
     TOPIC,
     BrokerRegistration,
     ClusterCreated,
@@ -37,6 +36,7 @@ from controller.state import (
     TopicRemoved,
     partition_records,
 )
+from controller.quorum.replacement import StoredVoter
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
 from storage.producers.state import MIRRORED_ID_MIN

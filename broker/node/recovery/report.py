@@ -8,8 +8,8 @@ from typing import Final
 
 from broker.node.recovery.plan import Plan
 from broker.node.recovery.topics import RecoveredTopic
-from controller.rules import RULES_FEATURE, rules_of
-from controller.state import INTERNAL_TOPICS
+from controller.metadata.rules import RULES_FEATURE, rules_of
+from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.identifiers import uuid_text
 
 PARTITIONS_SHOWN_MAX: Final = 10

@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.node.recovery.log_folders import RECOVERED, LogFolder, log_folders
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from ottla.core.identifiers import Uuid, random_uuid
 from storage import names
 from storage.directories import marks

@@ -6,7 +6,7 @@ without a partition, unless the metadata says that its topic was deleted.
 
 No partition gets a leader, an ISR or eligible replicas, since the metadata may be old. Its replicas
 are last-known members, so the controller elects the longest log once all have reported
-(controller/elections.py).
+(controller/partitions/elections.py).
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from typing import Final
 from broker.coordinators.runtime.topic_settings import settings_of
 from broker.node.recovery.inventory import FoundLog, Inventory
 from broker.node.recovery.log_folders import RECOVERED
-from controller.rules import is_internal_topic, rules_of
-from controller.state import TOPIC, ClusterState, PartitionMetadata
+from controller.metadata.rules import is_internal_topic, rules_of
+from controller.metadata.state import TOPIC, ClusterState, PartitionMetadata
 from ottla.core.identifiers import Uuid
 
 LEADER_EPOCH_STEP: Final = 100_000

@@ -17,7 +17,7 @@ import struct
 import zlib
 from typing import Final
 
-from controller.timekeeper import RESTART_MS_MAX, Timekeeper
+from controller.active.timekeeper import RESTART_MS_MAX, Timekeeper
 from ottla.core.clock import ClusterTime
 from storage.vfs import Vfs, read_file, replace_file
 

@@ -20,10 +20,10 @@ from broker.node.testing.settling import (
     until_settled,
 )
 from broker.server.broker import Broker
-from controller.codec import scram_credential_from_message, scram_credential_message
 from controller.generated import metadata_pb2 as pb
-from controller.mirror_state import MirrorState
-from controller.state import TOPIC
+from controller.metadata.codec import scram_credential_from_message, scram_credential_message
+from controller.metadata.mirror_state import MirrorState
+from controller.metadata.state import TOPIC
 from ottla.core.acls import AclFilter
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.deleted_topics import deleted_name

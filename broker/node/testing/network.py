@@ -18,7 +18,8 @@ from typing import Any, Final
 from broker.common.internal import dialing, status
 from broker.common.internal.connection import Http2Connection
 from broker.node.testing.controlled import ControlledNode
-from controller import channels, fencing
+from controller import channels
+from controller.active import fencing
 from controller.quorum import transport as raft_transport
 from controller.quorum.dialing import Peer
 from controller.quorum.listening import RaftListener

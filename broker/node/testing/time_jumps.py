@@ -19,7 +19,7 @@ from broker.node.testing.settling import (
     until_settled,
 )
 from broker.server.broker import Broker
-from controller.state import INTERNAL_TOPICS
+from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.clock import Jump, expiry_timestamp_ms
 
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey
-from controller.state import TopicMetadata
+from controller.metadata.state import TopicMetadata
 from ottla.core.problems import Problem, ProblemKind, named
 
 if TYPE_CHECKING:

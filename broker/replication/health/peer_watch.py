@@ -36,7 +36,7 @@ from broker.replication.leader.service import ReplicationService
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.replica import Replica
 from broker.replication.settings import ReplicationSettings
-from controller.rules import rules_of
+from controller.metadata.rules import rules_of
 from ottla.core.addresses import Address
 from ottla.core.problems import Problem, ProblemKind
 from ottla.core.slicing import for_each

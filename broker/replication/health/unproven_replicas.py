@@ -12,7 +12,7 @@ from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.replica import Replica
 from broker.replication.state.probation import Outcome, Probation
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 
 logger = logging.getLogger(__name__)
 

@@ -19,7 +19,7 @@ from enum import Enum
 from typing import Final
 
 from broker.replication.replica import Replica
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from storage.damage.log_damage import Damage
 
 ELIGIBLE_WAIT_MS: Final = 30_000

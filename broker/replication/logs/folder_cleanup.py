@@ -24,8 +24,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, assert_never
 
 from broker.control.metadata_cache import MetadataCache
-from controller.rules import rules_of
-from controller.state import ClusterState
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ClusterState
 from ottla.core.identifiers import NIL_UUID, Uuid
 
 if TYPE_CHECKING:

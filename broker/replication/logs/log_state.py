@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 from storage.names import DAMAGED_ENDING, DIVERGED_ENDING
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 from broker.control.requests import ReplicaState
 from broker.replication.logs.log_state import Action, LogState, decide_action, state_after
-from controller.state import PartitionMetadata, TopicMetadata
+from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.problems import Problem, ProblemKind, named

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from broker.common.settings.loading import with_texts
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.server.settings import NodeSettings
-from controller.state import ALL_BROKERS, BROKER
+from controller.metadata.state import ALL_BROKERS, BROKER
 from ottla.core.broker_configs import DYNAMIC_BROKER_CONFIGS, TOPIC_DEFAULTS
 from ottla.core.errors import ConfigError
 

@@ -10,7 +10,7 @@ from broker.shares.delivery.partition import SharePartition
 from broker.shares.delivery.rules import Rules, group_rules
 from broker.shares.delivery.settings import ShareSettings
 from broker.shares.state.interfaces import DeadLetters, ShareKey, ShareStates
-from controller.state import GROUP
+from controller.metadata.state import GROUP
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 

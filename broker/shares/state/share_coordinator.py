@@ -15,8 +15,8 @@ from broker.shares.state import wire
 from broker.shares.state.interfaces import parse_key, state_partition
 from broker.shares.state.pruning import prune
 from broker.shares.state.settings import ShareStateSettings
-from controller.rules import RULES_FEATURE, is_internal_topic, rules_of
-from controller.state import SHARE_STATE_TOPIC, PartitionMetadata, TopicMetadata
+from controller.metadata.rules import RULES_FEATURE, is_internal_topic, rules_of
+from controller.metadata.state import SHARE_STATE_TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 
 logger = logging.getLogger(__name__)

@@ -76,7 +76,7 @@ class ManualClock:
 
 
 class ClusterTime(NamedTuple):
-    """The time that the active controller vouches for (controller/timekeeper.py)."""
+    """The time that the active controller vouches for (controller/active/timekeeper.py)."""
 
     timestamp_ms: int
     has_majority: bool = False

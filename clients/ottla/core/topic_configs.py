@@ -79,7 +79,7 @@ class TopicSetting:
     _: KW_ONLY
     level: int
     """The first level of metadata.version that accepts the setting and its `broker_setting`.
-    Single values may need a higher one (controller/rules.py)."""
+    Single values may need a higher one (controller/metadata/rules.py)."""
     restore: OnRestore = OnRestore.USE_NEW_DEFAULT
     mirror: OnMirror = OnMirror.FOLLOW_OWN
 

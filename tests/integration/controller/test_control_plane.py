@@ -13,10 +13,10 @@ import pytest
 from broker.control.client import NewPartitions, NewTopic
 from broker.control.requests import LogPosition, ReplicaState
 from controller import image as image_module
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
-from controller.state import PartitionMetadata
-from controller.upgrades import THIS_RELEASE
+from controller.metadata.state import PartitionMetadata
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid

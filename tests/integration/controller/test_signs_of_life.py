@@ -12,9 +12,9 @@ import grpc
 import pytest
 
 from broker.common.internal.server import GrpcServer
-from controller.active_controller import ActiveController
+from controller.active.active_controller import ActiveController
+from controller.active.fencing import responds
 from controller.channels import KEEPALIVE_MS, PING_MS_MAX
-from controller.fencing import responds
 from ottla.testing import Cluster
 from tests.support.cluster.topics import create_topic
 from tests.support.controller.control_plane import control_plane

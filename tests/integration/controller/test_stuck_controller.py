@@ -13,14 +13,15 @@ from typing import Any
 
 import pytest
 
-from controller import timeouts, voter_watch
+from controller import timeouts
+from controller.active import voter_watch
+from controller.active.sessions import BrokerSession
 from controller.generated import metadata_pb2
 from controller.quorum import disk_probe, raft_log, voter_thread
 from controller.quorum.bootstrap import format_voter
 from controller.quorum.metadata_log import NotLeader, ProposalLost
 from controller.quorum.raft_log import RaftMetadataLog
 from controller.service import ControllerService
-from controller.sessions import BrokerSession
 from controller.settings import ControllerSettings
 from controller.state_machine import Crossing, MetadataStateMachine
 from ottla.core.addresses import Address

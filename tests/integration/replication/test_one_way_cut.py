@@ -9,10 +9,10 @@ import pytest
 
 from broker.replication.interfaces import IsrProposal
 from broker.replication.settings import ReplicationSettings
+from controller.decisions.partition_commands import alter_partitions
 from controller.generated import metadata_pb2 as pb
-from controller.partition_commands import alter_partitions
-from controller.rules import RULES_FEATURE
-from controller.state import PartitionMetadata
+from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.broker.replication_harness import (
     CLUSTER_ID,

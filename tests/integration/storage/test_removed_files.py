@@ -9,7 +9,7 @@ from contextlib import ExitStack, nullcontext
 import confluent_kafka
 import pytest
 
-from controller.rules import LEVEL_MAX
+from controller.metadata.rules import LEVEL_MAX
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.core.config_changes import ConfigChange, ConfigOperation

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from controller.state import SHARE_STATE_TOPIC
+from controller.metadata.state import SHARE_STATE_TOPIC
 from storage.generated.archive_pb2 import Extent, Partition
 from tests.simulation.ageing.history import difference, read_committed, table_of
 from tests.simulation.ageing.ledger import is_compacted

@@ -11,7 +11,7 @@ from broker.api.handlers.fetch import Fetch
 from broker.generated.repair_pb2 import DAMAGED, INTACT
 from broker.repair import log_source, service
 from broker.replication import compaction
-from controller import timekeeper
+from controller.active import timekeeper
 from ottla.core.clock import ClusterClock
 from ottla.record.batch import BatchHeader
 from storage.compaction.filter import BatchFilter

@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from controller.state import ArchiveHead
+from controller.metadata.state import ArchiveHead
 from ottla.protocol.messages.delete_records_request import DeleteRecordsRequest
 from ottla.record.batch import read_header
 from ottla.record.control import ControlRecordType

@@ -15,7 +15,7 @@ from broker.archive.refill.refilling import Refills
 from broker.archive.remote import RemoteTier
 from broker.archive.uploads import uploader
 from broker.coordinators.transactions.commit_hold import CommitHold
-from controller import archive_commands, commands
+from controller.decisions import archive_commands, commands
 from storage.archive import layout
 from storage.archive.packing import Packer
 from storage.generated.archive_pb2 import Head, Manifest

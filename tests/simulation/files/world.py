@@ -15,9 +15,9 @@ from unittest import mock
 import storage.manager.manager
 from broker.api.handlers import scrub
 from broker.control.requests import NewTopic
-from controller.rules import LEVEL_MAX, LEVEL_MIN, RULES_FEATURE, rules_of
-from controller.state import PartitionMetadata
-from controller.upgrades import Software
+from controller.decisions.upgrades import Software
+from controller.metadata.rules import LEVEL_MAX, LEVEL_MIN, RULES_FEATURE, rules_of
+from controller.metadata.state import PartitionMetadata
 from ottla.core import problems
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.delete_records_request import (

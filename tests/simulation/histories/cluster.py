@@ -12,11 +12,11 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from broker.control.requests import NewTopic
-from controller.commands import decide
+from controller.decisions.commands import decide
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated.metadata_pb2 import Command
+from controller.metadata.state import ClusterState
 from controller.settings import ControllerSettings
-from controller.state import ClusterState
-from controller.upgrades import THIS_RELEASE
 from ottla.core.clock import ClusterTime
 from ottla.core.errors import ProtocolError
 from ottla.record.build import build_batch

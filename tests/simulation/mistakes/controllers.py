@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.node.recovery.plan import Choices, plan_recovery
 from broker.node.recovery.recovery import NodeFolders, execute, inventory_of
-from controller.codec import encode_snapshot
+from controller.metadata.codec import encode_snapshot
 from tests.simulation.broker_node import CLUSTER_ID
 from tests.simulation.controller_node import ControllerNode
 from tests.simulation.disk import FOLDER

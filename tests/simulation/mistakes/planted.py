@@ -12,8 +12,9 @@ from broker.control.metadata_cache import CatchUp
 from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.logs import folder_cleanup
 from broker.replication.logs.folder_cleanup import Fate
-from controller import broker_commands, service
-from controller.active_controller import ActiveController
+from controller import service
+from controller.active.active_controller import ActiveController
+from controller.decisions import broker_commands
 from ottla.core.errors import ConfigError
 from tests.simulation.planted import Planted
 from tests.simulation.planted_patches import Patch

@@ -13,7 +13,7 @@ from typing import Any, Final
 from unittest import mock
 
 from broker.node.recovery import copy_writer
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 from storage import names
 from tests.simulation.broker_node import BrokerNode
 from tests.simulation.clients import Client

@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from controller.removal_commands import verifier_of
-from controller.state import PartitionMetadata
+from controller.decisions.removal_commands import verifier_of
+from controller.metadata.state import PartitionMetadata
 from ottla.core.moves import Goal
 from tests.simulation.ageing.faults import FRESH_S
 from tests.simulation.ageing.settings import FIELDS

@@ -9,8 +9,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from broker.control.client import ControllerClient
-from controller.goals import GoalKind
-from controller.state import ALL_BROKERS, BROKER, PartitionMetadata
+from controller.metadata.goals import GoalKind
+from controller.metadata.state import ALL_BROKERS, BROKER, PartitionMetadata
 from ottla.core.backup import as_json
 from ottla.core.broker_configs import HEALING_PAUSED
 from ottla.core.config_changes import ConfigChange, ConfigOperation

@@ -8,9 +8,9 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from controller.generated import metadata_pb2 as pb
-from controller.goals import Goal, GoalKind, GoalState
+from controller.metadata.goals import Goal, GoalKind, GoalState
+from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata
 from controller.mover.requests import giving_up
-from controller.state import ClusterState, MoveReason, PartitionMetadata
 from ottla.core.moves import Loss
 from storage import names
 from tests.simulation.ageing.ledger import Stored

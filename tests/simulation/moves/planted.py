@@ -8,8 +8,9 @@ from typing import Any
 
 from broker.control.move_rates import MoveRates
 from broker.repair.verifier import Verifier
-from controller import elections, goal_commands, reassignment_commands
+from controller.decisions import goal_commands, reassignment_commands
 from controller.mover import operator_goals
+from controller.partitions import elections
 from tests.simulation.moves.settings import MoveSettings
 from tests.simulation.planted import Planted
 from tests.simulation.planted_patches import Patch

@@ -11,9 +11,9 @@ from typing import Any
 from unittest import mock
 
 from broker.repair import repairer
-from controller.demotion import drained_brokers
 from controller.generated import metadata_pb2 as pb
 from controller.mover import history, operator_goals, requests
+from controller.partitions.demotion import drained_brokers
 from ottla.core.backup import from_json
 from ottla.core.moves import Action, Goal, MoveStatus
 from tests.simulation.ageing.ledger import AgeingLedger

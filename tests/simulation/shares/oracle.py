@@ -13,7 +13,7 @@ from broker.shares.state import records
 from broker.shares.state.interfaces import ShareKey
 from broker.shares.state.operations import Kind, Operation, Outcome
 from broker.shares.state.share_coordinator import ShareCoordinator
-from controller.state import SHARE_STATE_TOPIC
+from controller.metadata.state import SHARE_STATE_TOPIC
 from ottla.record.batch import Record, iter_records, read_header
 from tests.simulation.ledger import Ledger
 from tests.simulation.records import Key

@@ -16,7 +16,7 @@ from broker.shares.delivery import loaded, partition
 from broker.shares.state import client, pruning, wire
 from broker.shares.state.interfaces import ShareKey, state_partition
 from broker.shares.state.operations import Kind, Operation
-from controller.state import GROUP, SHARE_STATE_TOPIC
+from controller.metadata.state import GROUP, SHARE_STATE_TOPIC
 from ottla.core import group_configs
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ProtocolError

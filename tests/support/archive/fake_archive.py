@@ -8,7 +8,7 @@ from typing import Any
 
 from broker.archive.manifests.sweeping import Pruned
 from broker.archive.service import Status
-from controller.state import Restore
+from controller.metadata.state import Restore
 from ottla.core.backup import PlannedTopic, RestorePlan, RestoreRequest, TopicProgress
 from storage.archive import layout
 from storage.archive.manifests import write_message

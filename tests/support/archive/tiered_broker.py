@@ -14,7 +14,7 @@ from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView
 from broker.generated.archiving_pb2 import Range
 from broker.replication.partition import Partition
-from controller.rules import LEVEL_MAX, RULES_FEATURE
+from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import list_offsets_request as listing
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic

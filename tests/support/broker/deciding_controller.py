@@ -6,8 +6,8 @@ import random
 
 from broker.control.commands import CommandOutcome
 from broker.control.metadata_cache import MetadataCache
-from controller.additions import Proposer
-from controller.commands import add_to_command, apply, check_bounds
+from controller.decisions.additions import Proposer
+from controller.decisions.commands import add_to_command, apply, check_bounds
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.settings import ControllerSettings

@@ -16,8 +16,8 @@ from broker.api.security.session import Session
 from broker.common.direct_future import DirectFuture
 from broker.coordinators.groups.settings import GroupSettings
 from broker.replication.traffic import TopicTraffic
+from controller.metadata.state import ClusterState
 from controller.settings import ControllerSettings
-from controller.state import ClusterState
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid

@@ -9,7 +9,7 @@ from typing import Any, cast
 from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataDelta
-from controller.state import AclAdded, AclRemoved
+from controller.metadata.state import AclAdded, AclRemoved
 from ottla.core.acls import Acl
 from ottla.core.slicing import finish
 from ottla.protocol.api import ApiKey, api_spec

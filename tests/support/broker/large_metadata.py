@@ -12,9 +12,9 @@ from contextlib import contextmanager
 from broker.api.security.authorizer import AclAuthorizer
 from broker.control.metadata_cache import MetadataCache
 from broker.control.session import MetadataReceiver
+from controller.active.sessions import BrokerSession
 from controller.image import MetadataImage
-from controller.sessions import BrokerSession
-from controller.state import (
+from controller.metadata.state import (
     AclAdded,
     AclRemoved,
     ConfigsChanged,

@@ -13,7 +13,7 @@ from broker.replication.interfaces import IsrProposal
 from broker.replication.manager import ReplicaManager
 from broker.replication.settings import ReplicationSettings
 from broker.replication.stream.transport import ReplicaStream
-from controller.state import PartitionMetadata, PartitionsChanged, Record, TopicCreated
+from controller.metadata.state import PartitionMetadata, PartitionsChanged, Record, TopicCreated
 from ottla.core.clock import ManualClock
 from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import async_wait_until

@@ -21,7 +21,7 @@ from broker.replication.interfaces import Appended, IsrProposal
 from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
-from controller.state import (
+from controller.metadata.state import (
     BrokerRegistration,
     ClusterState,
     ConfigsChanged,

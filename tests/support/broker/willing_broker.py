@@ -41,8 +41,8 @@ from broker.shares.groups.requests import DescribeShareGroup, ShareGroupDescript
 from broker.shares.lazy import Shares
 from broker.shares.state.interfaces import ShareKey, ShareState
 from controller.generated import control_pb2 as pb
-from controller.rules import LEVEL_MAX, RULES_FEATURE
-from controller.state import DelegationToken
+from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE
+from controller.metadata.state import DelegationToken
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
 from ottla.core.scram import ScramMechanism

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from broker.main import main
-from controller import active_controller
+from controller.active import active_controller
 
 LEVEL = 28
 

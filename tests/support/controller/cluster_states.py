@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from controller.commands import apply
+from controller.decisions.commands import apply
+from controller.decisions.removal_commands import verifier_of
 from controller.generated import metadata_pb2 as pb
-from controller.removal_commands import verifier_of
-from controller.rules import LEVEL_MAX
-from controller.state import ClusterState, PartitionMetadata
+from controller.metadata.rules import LEVEL_MAX
+from controller.metadata.state import ClusterState, PartitionMetadata
 from ottla.core.identifiers import Uuid
 
 CLUSTER = "a" * 22

@@ -15,9 +15,9 @@ from broker.control.metadata_cache import MetadataCache
 from broker.control.replica_reports import ReplicaStates
 from broker.control.settings import ControlSettings
 from broker.node.node import INTERNAL_MESSAGE_BYTES_MAX
+from controller.metadata.state import BrokerRegistration, Endpoint
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
-from controller.state import BrokerRegistration, Endpoint
 from controller.state_machine import Crossing, MetadataStateMachine
 from ottla.core.clock import SystemClock
 from ottla.core.identifiers import random_uuid

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from controller import active_controller as active_controller_module
-from controller.active_controller import ActiveController
+from controller.active import active_controller as active_controller_module
+from controller.active.active_controller import ActiveController
+from controller.active.sessions import BrokerSession, Sessions
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
-from controller.sessions import BrokerSession, Sessions
 from controller.settings import ControllerSettings
 from controller.state_machine import Crossing, MetadataStateMachine
 from ottla.core.clock import ManualClock

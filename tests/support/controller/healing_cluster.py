@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.goals import Goal
-from controller.healing_policy import Policy
+from controller.metadata.goals import Goal
+from controller.metadata.rules import LEVEL_MAX
+from controller.metadata.state import PartitionMetadata
 from controller.mover.history import History
 from controller.mover.rounds import Outcome, decide_round
-from controller.rules import LEVEL_MAX
-from controller.state import PartitionMetadata
+from controller.partitions.healing_policy import Policy
 from ottla.core.healing import HealingStatus
 from tests.support.controller.cluster_states import Cluster
 

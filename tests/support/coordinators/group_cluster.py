@@ -15,7 +15,7 @@ from broker.coordinators.runtime.internal_topic import TOPIC
 from broker.replication.interfaces import LeadershipChange
 from broker.shares.lazy import LazyShareGroups
 from broker.shares.state.interfaces import ShareStates
-from controller.state import (
+from controller.metadata.state import (
     BrokerRegistration,
     Endpoint,
     PartitionMetadata,

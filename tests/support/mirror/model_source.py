@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 from broker.mirror.copying.copier import Copier
 from broker.mirror.source import SourceError, SourceTopics
-from controller.mirror_state import MirroredTopic, MirrorLink, MirrorState
-from controller.state import TOPIC, ConfigsChanged, PartitionsChanged
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
+from controller.metadata.state import TOPIC, ConfigsChanged, PartitionsChanged
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.fetch_response import (

@@ -12,9 +12,9 @@ from google.protobuf.message import Message
 from broker.generated import high_watermarks_pb2, links_pb2, transactions_pb2
 from broker.generated.replication_pb2 import STREAM_KIND_IN_SYNC, StreamHello
 from broker.replication.stream.transport import PATH, PROTOCOL_VERSION
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2, metadata_pb2, raft_pb2
 from controller.quorum.messages import HELLO
-from controller.upgrades import THIS_RELEASE
 
 INTRUDER_TOPIC: Final = "intruder"
 DIRECTORY: Final = bytes(range(16))

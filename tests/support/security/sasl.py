@@ -11,7 +11,7 @@ import scramp
 from broker.api.security.sasl.credentials import Credentials, TokenCredentials
 from broker.api.security.sasl.exchange import Challenge, Exchange, Proof
 from broker.control.metadata_cache import MetadataCache
-from controller.state import Record, ScramCredentialChanged
+from controller.metadata.state import Record, ScramCredentialChanged
 from ottla.core.scram import ScramCredential, ScramMechanism, new_salt, salted_password
 
 ITERATIONS = 4096

@@ -14,8 +14,8 @@ from broker.shares.delivery.settings import ShareSettings
 from broker.shares.lazy import Shares
 from broker.shares.state.interfaces import ShareKey, ShareState
 from broker.shares.state.operations import Kind, Operation, settle
-from controller.rules import LEVEL_MAX, RULES_FEATURE
-from controller.state import GROUP
+from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE
+from controller.metadata.state import GROUP
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages import share_acknowledge_request as acknowledging
 from ottla.protocol.messages import share_fetch_request as fetching

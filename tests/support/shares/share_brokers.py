@@ -21,8 +21,8 @@ from broker.shares.delivery.settings import DeadLetterSettings
 from broker.shares.state.client import ShareStateClient
 from broker.shares.state.settings import ShareStateSettings
 from broker.shares.state.share_coordinator import ShareCoordinator
-from controller.rules import RULES_FEATURE, is_internal_topic
-from controller.state import (
+from controller.metadata.rules import RULES_FEATURE, is_internal_topic
+from controller.metadata.state import (
     TOPIC,
     BrokerRegistration,
     ConfigsChanged,

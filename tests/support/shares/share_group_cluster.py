@@ -18,7 +18,7 @@ from broker.shares.groups.requests import (
 )
 from broker.shares.state.interfaces import ShareKey
 from broker.shares.state.operations import Operation, settle
-from controller.state import FeatureChanged, PartitionMetadata, PartitionsChanged
+from controller.metadata.state import FeatureChanged, PartitionMetadata, PartitionsChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.coordinators.group_cluster import GroupCluster, index_of
 from tests.support.in_loop import turns

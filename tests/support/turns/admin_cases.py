@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from controller.bounds import ITEMS_MAX
+from controller.decisions.bounds import ITEMS_MAX
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import add_raft_voter_request as add_voter

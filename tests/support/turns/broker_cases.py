@@ -14,9 +14,9 @@ from broker.api.security.sasl.credentials import Credentials
 from broker.api.security.sasl.mechanisms import Mechanisms
 from broker.api.security.sasl.settings import SaslSettings
 from broker.api.telemetry.receiver import TelemetryReceiver
-from controller.state import CLIENT_METRICS, DelegationToken
-from controller.token_commands import TOKENS_MAX
-from controller.user_commands import ITERATIONS_MAX
+from controller.decisions.token_commands import TOKENS_MAX
+from controller.decisions.user_commands import ITERATIONS_MAX
+from controller.metadata.state import CLIENT_METRICS, DelegationToken
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.scram import ScramCredential, ScramMechanism, salted_password
 from ottla.protocol.api import ApiKey, api_spec

@@ -27,7 +27,7 @@ from broker.coordinators.transactions.transaction_coordinator import Transaction
 from broker.replication.interfaces import TransactionMarker
 from broker.shares.delivery.loaded import PARTITIONS_MAX
 from broker.shares.groups.requests import ShareHeartbeat
-from controller.state import FeatureChanged
+from controller.metadata.state import FeatureChanged
 from ottla.core.slicing import run_coroutine
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import add_partitions_to_txn_request as add

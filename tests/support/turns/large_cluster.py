@@ -13,11 +13,11 @@ from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import ANONYMOUS
 from broker.control.client import ControllerClient
 from broker.control.commands import CommandOutcome
-from controller.additions import Proposer
-from controller.commands import add_to_command, apply, check_bounds
+from controller.decisions.additions import Proposer
+from controller.decisions.commands import add_to_command, apply, check_bounds
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.state import AclAdded, PartitionMetadata, TopicMetadata
+from controller.metadata.state import AclAdded, PartitionMetadata, TopicMetadata
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode, ProtocolError

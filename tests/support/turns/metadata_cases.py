@@ -5,8 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any, cast
 
-from controller.quota_commands import ENTITIES_MAX
-from controller.user_commands import CREDENTIALS_MAX
+from controller.decisions.quota_commands import ENTITIES_MAX
+from controller.decisions.user_commands import CREDENTIALS_MAX
 from ottla.core.hashing import coordinator_partition
 from ottla.core.scram import ScramCredential, ScramMechanism
 from ottla.protocol.api import ApiKey

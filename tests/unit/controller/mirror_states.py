@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from controller.codec import mirror_link_message, mirrored_topic_message
 from controller.generated import metadata_pb2 as pb
-from controller.mirror_state import MirroredTopic, MirrorLink, MirrorSecurity, MirrorState
+from controller.metadata.codec import mirror_link_message, mirrored_topic_message
+from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorSecurity, MirrorState
 from tests.support.controller.cluster_states import Cluster
 
 ID, OTHER, SOURCE = b"t" * 16, b"o" * 16, b"s" * 16

@@ -8,12 +8,12 @@ import random
 from collections.abc import AsyncIterator, Callable, Coroutine
 
 from controller.callers import PlaintextCaller
+from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from controller.service import ControllerService
 from controller.settings import ControllerSettings
 from controller.state_machine import Crossing, MetadataStateMachine
-from controller.upgrades import FIRST_RELEASE, THIS_RELEASE
 from ottla.core.clock import ManualClock
 from tests.support.controller.memory_metadata_log import MemoryQuorum, MemoryVoter
 from tests.support.waiting import SECONDS_MAX

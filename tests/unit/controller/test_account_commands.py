@@ -5,12 +5,12 @@ from broker.api.security.session import Session
 from broker.archive.notes import Notes
 from broker.archive.points import cluster_settings
 from broker.control.metadata_cache import MetadataCache
-from controller import account_commands
-from controller.codec import decode_snapshot, encode_snapshot
-from controller.commands import apply, check_bounds
+from controller.decisions import account_commands
+from controller.decisions.commands import apply, check_bounds
 from controller.generated import metadata_pb2 as pb
-from controller.rules import RULES_FEATURE
-from controller.state import Account, ClusterState, DelegationToken, FeatureChanged
+from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import Account, ClusterState, DelegationToken, FeatureChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 
 ALICE = "User:alice"

@@ -4,15 +4,15 @@ import dataclasses
 
 import pytest
 
-from controller import acl_commands
-from controller.codec import (
+from controller.decisions import acl_commands
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import (
     acl_filter_message,
     acl_from_message,
     acl_message,
     decode_snapshot,
     encode_snapshot,
 )
-from controller.generated import metadata_pb2 as pb
 from ottla.core.acls import (
     Acl,
     AclFilter,

@@ -7,8 +7,8 @@ import pytest
 
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
+from controller.metadata.rules import rules_of
 from controller.quorum.first_users import new_user
-from controller.rules import rules_of
 from controller.state_machine import Event
 from ottla.core.errors import ConfigError, ErrorCode
 from tests.support.controller.controllers import CLUSTER, ControllerHarness, running_controller

@@ -7,22 +7,22 @@ from itertools import chain
 
 import pytest
 
-from controller.acl_commands import TEXT_CHARACTERS_MAX
-from controller.bounds import (
+from controller.active.sessions import BrokerSession
+from controller.decisions.acl_commands import TEXT_CHARACTERS_MAX
+from controller.decisions.bounds import (
     ITEMS_MAX,
     NAME_BYTES_MAX,
     REGISTRATION_BYTES_MAX,
 )
-from controller.codec import decode_snapshot, encode_snapshot, record_message
-from controller.commands import check_bounds, decide
+from controller.decisions.commands import check_bounds, decide
+from controller.decisions.quota_commands import USER_CHARACTERS_MAX
+from controller.decisions.user_commands import NAME_CHARACTERS_MAX, SALT_BYTES_MAX
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
+from controller.metadata.codec import decode_snapshot, encode_snapshot, record_message
+from controller.metadata.state import PartitionMetadata, partition_records
 from controller.quorum.commands import COMMAND_BYTES_MAX
-from controller.quota_commands import USER_CHARACTERS_MAX
-from controller.sessions import BrokerSession
-from controller.state import PartitionMetadata, partition_records
 from controller.state_machine import Applied, Restored
-from controller.user_commands import NAME_CHARACTERS_MAX, SALT_BYTES_MAX
 from ottla.core.config_spec import VALUE_CHARACTERS_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import finish

@@ -11,7 +11,7 @@ from controller.callers import (
     check_sender,
     check_session,
 )
-from controller.commands import COMMANDS, Sender
+from controller.decisions.commands import COMMANDS, Sender
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 

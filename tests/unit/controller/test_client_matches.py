@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from controller.expressions import ClientMatch
+from controller.decisions.expressions import ClientMatch
 
 CLIENT = {"client_id": "app-1", "client_software_name": "librdkafka"}
 

@@ -2,7 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from controller.codec import (
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import (
     FORMAT_VERSION,
     decode_snapshot,
     encode_snapshot,
@@ -11,8 +12,7 @@ from controller.codec import (
     record_from_message,
     record_message,
 )
-from controller.generated import metadata_pb2 as pb
-from controller.state import (
+from controller.metadata.state import (
     BrokerRegistration,
     ClusterCreated,
     ClusterState,

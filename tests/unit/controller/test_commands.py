@@ -4,10 +4,10 @@ from typing import get_args, get_type_hints
 
 import pytest
 
-from controller.commands import COMMANDS, Sender
-from controller.decision import Decision, Position
+from controller.decisions.commands import COMMANDS, Sender
+from controller.decisions.decision import Decision, Position
 from controller.generated import metadata_pb2 as pb
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 
 
 def test_every_command_has_a_row() -> None:

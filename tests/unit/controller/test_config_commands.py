@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from controller import config_commands
+from controller.decisions import config_commands
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster

@@ -1,8 +1,8 @@
 from __future__ import annotations
 
-from controller.commands import apply, decide
+from controller.decisions.commands import apply, decide
 from controller.generated import metadata_pb2 as pb
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from controller.decision import partition_changes, refused, registered, topic_changes
-from controller.elections import ElectionRules, Electorate, elect
-from controller.state import PARTITIONS_PER_RECORD, PartitionMetadata, PartitionsChanged
+from controller.decisions.decision import partition_changes, refused, registered, topic_changes
+from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata, PartitionsChanged
+from controller.partitions.elections import ElectionRules, Electorate, elect
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.cluster_states import Cluster
 

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from controller import deletion_commands
-from controller.codec import decode_snapshot, encode_snapshot
+from controller.decisions import deletion_commands
 from controller.generated import metadata_pb2 as pb
-from controller.state import TOPIC
+from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.state import TOPIC
 from ottla.core.deleted_topics import deleted_name
 from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster

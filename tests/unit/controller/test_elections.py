@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from controller.elections import (
+from controller.metadata.state import BrokerRegistration, LogEnd, PartitionMetadata
+from controller.partitions.elections import (
     ElectionRules,
     Electorate,
     awaits_log_ends,
@@ -12,7 +13,6 @@ from controller.elections import (
     with_isr,
     with_log_end,
 )
-from controller.state import BrokerRegistration, LogEnd, PartitionMetadata
 
 TOPIC = bytes(16)
 RULES = ElectionRules(min_insync_replicas=2, unclean_allowed=False)

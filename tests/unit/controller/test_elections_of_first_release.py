@@ -1,4 +1,4 @@
-"""Elections are decided as the first release decided them (controller/rules.py).
+"""Elections are decided as the first release decided them (controller/metadata/rules.py).
 
 Each story is a random log of brokers that fail and return, of ISR changes and of reassignments. Its
 fingerprint was made by the first release, from every refusal and every record. If this test fails,
@@ -13,10 +13,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from controller.codec import record_message
-from controller.commands import apply
+from controller.decisions.commands import apply
 from controller.generated import metadata_pb2 as pb
-from controller.state import ClusterState, PartitionMetadata
+from controller.metadata.codec import record_message
+from controller.metadata.state import ClusterState, PartitionMetadata
 
 BROKERS = (1, 2, 3, 4)
 TOPICS = {"safe": "2", "weak": "1", "unclean": "2"}

@@ -3,10 +3,10 @@ from __future__ import annotations
 import pytest
 
 from controller.callers import NODE_NAMES_FEATURE
-from controller.codec import decode_snapshot, encode_snapshot
-from controller.features import finalized_levels
+from controller.decisions.features import finalized_levels
 from controller.generated import metadata_pb2 as pb
-from controller.rules import LEVEL_MAX, RULES_FEATURE, rules_of
+from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE, rules_of
 from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from controller.fencing import refuses
+from controller.active.fencing import refuses
 
 
 class Writer:
@@ -35,7 +35,7 @@ def test_only_a_refusal_proves_anything(
             raise error
         return None, writer
 
-    monkeypatch.setattr("controller.fencing.open_connection", connect)
+    monkeypatch.setattr("controller.active.fencing.open_connection", connect)
     assert asyncio.run(refuses(100)("h", 7)) is refused
     assert writer.closed is (error is None)
 
@@ -44,5 +44,5 @@ def test_silence_proves_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     async def connect(host: str, port: int) -> None:
         await asyncio.Event().wait()
 
-    monkeypatch.setattr("controller.fencing.open_connection", connect)
+    monkeypatch.setattr("controller.active.fencing.open_connection", connect)
     assert asyncio.run(refuses(1)("h", 7)) is False

@@ -1,8 +1,8 @@
 """Commands of a released level are decided as its release decided them.
 
-A log holds commands, and is decided again after every restart (controller/rules.py). Each story is
-a random log; its fingerprint was made by that release, from every refusal and the state at the
-end. If this test fails, a decision has changed: let it depend on the cluster's rules.
+A log holds commands, and is decided again after every restart (controller/metadata/rules.py). Each
+story is a random log; its fingerprint was made by that release, from every refusal and the state at
+the end. If this test fails, a decision has changed: let it depend on the cluster's rules.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ import random
 
 import pytest
 
-from controller.commands import apply
+from controller.decisions.commands import apply
 from controller.generated import metadata_pb2 as pb
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 
 SETTINGS = [
     "cleanup.policy",

@@ -3,7 +3,7 @@ from __future__ import annotations
 import asyncio
 
 from controller.image import MetadataImage, Signal
-from controller.state import BrokerRegistration, ControllerInOffice, ProducerIdsAllocated
+from controller.metadata.state import BrokerRegistration, ControllerInOffice, ProducerIdsAllocated
 from controller.state_machine import Applied, Restored
 from tests.support.controller.cluster_states import Cluster
 

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from controller.leases import PING_AFTER_MS, Expiry, Leases
+from controller.active.leases import PING_AFTER_MS, Expiry, Leases
 from controller.settings import ControllerSettings
 
 STUCK, SILENT = Expiry.NO_HEARTBEAT, Expiry.NO_PONG

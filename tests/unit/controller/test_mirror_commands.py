@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from controller.codec import decode_snapshot, encode_snapshot
-from controller.commands import check_bounds
+from controller.decisions.commands import check_bounds
+from controller.decisions.mirror_commands import LINKS_MAX, RECORD_BYTES_MAX
 from controller.generated import metadata_pb2 as pb
-from controller.mirror_commands import LINKS_MAX, RECORD_BYTES_MAX
-from controller.mirror_state import MirroredTopic, MirrorState
-from controller.state import TOPIC
+from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.mirror_state import MirroredTopic, MirrorState
+from controller.metadata.state import TOPIC
 from ottla.core.errors import RETRIABLE, ErrorCode, ProtocolError
 from tests.support.controller.cluster_states import CLUSTER, Cluster
 from tests.unit.controller.mirror_states import (

@@ -2,8 +2,8 @@
 
 import pytest
 
-from controller.elections import awaited_directories
 from controller.generated import metadata_pb2 as pb
+from controller.partitions.elections import awaited_directories
 from tests.support.controller.cluster_states import Cluster
 
 CLEAN, UNCLEAN = pb.STOP_STATE_CLEAN, pb.STOP_STATE_UNCLEAN

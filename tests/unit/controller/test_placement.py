@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from controller.generated import metadata_pb2 as pb
-from controller.placement import UsableBroker, place_evenly, place_replicas
+from controller.partitions.placement import UsableBroker, place_evenly, place_replicas
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.cluster_states import Cluster
 

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from controller import quota_commands
-from controller.codec import decode_snapshot, encode_snapshot, quota_entity_message
+from controller.decisions import quota_commands
 from controller.generated import metadata_pb2 as pb
-from controller.state import QuotaEntity
+from controller.metadata.codec import decode_snapshot, encode_snapshot, quota_entity_message
+from controller.metadata.state import QuotaEntity
 from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from controller.generated import metadata_pb2 as pb
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster
 

@@ -4,8 +4,7 @@ import contextlib
 
 import pytest
 
-from controller.generated import metadata_pb2 as pb
-from controller.registrations import (
+from controller.active.registrations import (
     REFUSALS_MAX,
     REPORTED_AFTER_MS,
     REPORTED_FOR_MS,
@@ -13,6 +12,7 @@ from controller.registrations import (
     check_data_is_known,
     check_id_is_free,
 )
+from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.cluster_states import Cluster
 

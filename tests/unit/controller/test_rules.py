@@ -8,8 +8,14 @@ from pathlib import Path
 import pytest
 
 from controller.generated import metadata_pb2 as pb
-from controller.rules import LEVEL_FIRST, LEVEL_MAX, RULES_FEATURE, newer_settings_fault, rules_of
-from controller.state import BROKER, TOPIC
+from controller.metadata.rules import (
+    LEVEL_FIRST,
+    LEVEL_MAX,
+    RULES_FEATURE,
+    newer_settings_fault,
+    rules_of,
+)
+from controller.metadata.state import BROKER, TOPIC
 from ottla.core.broker_configs import DEFAULT_ONLY_BROKER_CONFIGS, RUN_TIME_BROKER_CONFIGS
 from ottla.core.config_spec import VALUE_CHARACTERS_MAX
 from ottla.core.errors import ErrorCode

@@ -3,10 +3,10 @@ from __future__ import annotations
 import pytest
 
 from controller import image as image_module
+from controller.active.sessions import BrokerSession, Sessions
 from controller.generated import control_pb2 as pb
 from controller.image import MetadataImage
-from controller.sessions import BrokerSession, Sessions
-from controller.state import ProducerIdsAllocated
+from controller.metadata.state import ProducerIdsAllocated
 from controller.state_machine import Applied
 from ottla.core.errors import ErrorCode, ProtocolError
 

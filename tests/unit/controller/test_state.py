@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from controller.state import (
+from controller.metadata.state import (
     PARTITIONS_PER_RECORD,
     ClusterState,
     ConfigsChanged,

@@ -4,8 +4,8 @@ import pytest
 
 from broker.control.time_receiver import TimeReceiver
 from broker.node.roles.time_file import NAME, TimeFile
+from controller.active.timekeeper import Timekeeper
 from controller.generated import control_pb2 as pb
-from controller.timekeeper import Timekeeper
 from ottla.core.clock import (
     ClusterClock,
     ClusterTime,

@@ -4,12 +4,12 @@ import dataclasses
 
 import pytest
 
-from controller import token_commands
-from controller.bounds import TOKEN_BYTES_MAX
-from controller.codec import decode_snapshot, encode_snapshot, token_from_message
-from controller.commands import check_bounds
+from controller.decisions import token_commands
+from controller.decisions.bounds import TOKEN_BYTES_MAX
+from controller.decisions.commands import check_bounds
 from controller.generated import metadata_pb2 as pb
-from controller.state import DelegationToken
+from controller.metadata.codec import decode_snapshot, encode_snapshot, token_from_message
+from controller.metadata.state import DelegationToken
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.cluster_states import Cluster
 

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import pytest
 
+from controller.decisions.topic_commands import PARTITIONS_MAX
 from controller.generated import metadata_pb2 as pb
-from controller.topic_commands import PARTITIONS_MAX
 from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster
 

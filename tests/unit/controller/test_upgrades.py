@@ -6,12 +6,12 @@ import re
 
 import pytest
 
-from controller.codec import encode_snapshot
+from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE, Software, finalize_fault
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
-from controller.rules import LEVEL_MAX, RULES_FEATURE, rules_of
+from controller.metadata.codec import encode_snapshot
+from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE, rules_of
 from controller.state_machine import Crossing, MetadataStateMachine
-from controller.upgrades import FIRST_RELEASE, THIS_RELEASE, Software, finalize_fault
 from ottla.core.errors import ConfigError, ErrorCode
 from tests.support.controller.cluster_states import Cluster
 from tests.unit.controller.service_harness import (

@@ -2,11 +2,11 @@ from __future__ import annotations
 
 import pytest
 
-from controller import user_commands
-from controller.codec import decode_snapshot, encode_snapshot, scram_credential_message
-from controller.commands import apply
+from controller.decisions import user_commands
+from controller.decisions.commands import apply
 from controller.generated import metadata_pb2 as pb
-from controller.state import ClusterState
+from controller.metadata.codec import decode_snapshot, encode_snapshot, scram_credential_message
+from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode
 from ottla.core.scram import ScramCredential, ScramMechanism
 from tests.support.controller.cluster_states import Cluster

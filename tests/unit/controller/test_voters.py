@@ -7,12 +7,12 @@ from typing import Any, cast
 
 import pytest
 
+from controller.active.sessions import BrokerSession, Sessions
+from controller.active.voters import VoterCalls
+from controller.decisions.upgrades import Software
 from controller.generated import control_pb2 as pb
 from controller.quorum.metadata_log import NotLeader, ProposalLost, QuorumDescription, QuorumReplica
 from controller.quorum.voter_set import VoterNode, VoterSet
-from controller.sessions import BrokerSession, Sessions
-from controller.upgrades import Software
-from controller.voters import VoterCalls
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid

@@ -1,4 +1,4 @@
-"""What the metadata log holds belongs to the finalized level (controller/rules.py).
+"""What the metadata log holds belongs to the finalized level (controller/metadata/rules.py).
 
 `fields_of_level_25.txt` names all fields of commands and records that the first release knows.
 """
@@ -12,11 +12,11 @@ import pytest
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
 
-from controller.codec import record_message
-from controller.commands import COMMANDS, Sender
+from controller.decisions.commands import COMMANDS, Sender
 from controller.generated import metadata_pb2 as pb
-from controller.rules import rules_of
-from controller.state import ClusterState, Record
+from controller.metadata.codec import record_message
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ClusterState, Record
 from tests.unit.controller.service_harness import (
     Harness,
     new_topic,

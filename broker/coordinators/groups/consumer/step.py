@@ -38,7 +38,7 @@ from broker.coordinators.groups.modern.records import (
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import Turn
-from controller.expressions import compile_expression
+from controller.decisions.expressions import compile_expression
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced, paced_sorted
 

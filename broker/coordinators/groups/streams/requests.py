@@ -20,8 +20,8 @@ from broker.coordinators.groups.streams.topology import (
     Tasks,
     Topology,
 )
-from controller.rules import RULES_FEATURE, rules_of
-from controller.state import ClusterState
+from controller.metadata.rules import RULES_FEATURE, rules_of
+from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
 
 HOST_LENGTH_MAX: Final = 255

@@ -14,7 +14,7 @@ from broker.coordinators.groups.streams.topology import (
     read_topology,
     write_topology,
 )
-from controller.state import INTERNAL_TOPICS
+from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import topic_name_fault

@@ -14,7 +14,7 @@ from broker.coordinators.runtime.internal_topic import CREATE_TIMEOUT_MS, TopicC
 from broker.generated.shares_pb2 import DeadLetterBatch
 from broker.replication.replica import ACKS_ALL
 from broker.shares.delivery.settings import DeadLetterSettings
-from controller.state import GROUP, TOPIC, ClusterState, TopicMetadata
+from controller.metadata.state import GROUP, TOPIC, ClusterState, TopicMetadata
 from ottla.core.broker_configs import DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_TOPIC_PREFIX
 from ottla.core.config_spec import shown
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError

@@ -9,7 +9,7 @@ from broker.archive.manifests import retiring
 from broker.archive.manifests.repacking import Repacker
 from broker.archive.points.point_choice import choose
 from broker.archive.view import ArchiveView
-from controller.state import ArchiveHead, ClusterState
+from controller.metadata.state import ArchiveHead, ClusterState
 from ottla.core.backup import RestoreRequest
 from ottla.core.errors import ProtocolError
 from storage.archive import layout

@@ -8,8 +8,8 @@ import pytest
 
 from broker.archive.uploads import planning
 from broker.replication.without_archive import NoRemoteTier
-from controller.rules import RULES_FEATURE
-from controller.state import Restore
+from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import Restore
 from storage.config import LogConfig
 from storage.log.retention import NO_HOLD
 from tests.support.archive.tiered_broker import COMPACTED, TIERED, TieredBroker, compact, write

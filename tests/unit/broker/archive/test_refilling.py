@@ -21,8 +21,8 @@ from broker.archive.uploads.uploader import Uploader
 from broker.generated import archiving_pb2 as pb
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.partition import Partition
-from controller.rules import RULES_FEATURE
-from controller.state import ClusterState, PartitionMetadata, TopicMetadata
+from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import iter_headers
 from tests.support.archive.tiered_broker import COMPACTED, TIERED, TieredBroker, compact, write

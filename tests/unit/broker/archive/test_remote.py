@@ -14,7 +14,7 @@ from broker.archive.uploads import planning
 from broker.replication.follower.followed_partition import FollowedPartition
 from broker.replication.without_archive import NoRemoteTier
 from broker.shares.state.interfaces import DeadLetterCause, ShareKey
-from controller.state import GROUP, ConfigsChanged, Restore
+from controller.metadata.state import GROUP, ConfigsChanged, Restore
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME

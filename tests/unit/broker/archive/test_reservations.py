@@ -9,7 +9,7 @@ from broker.archive.restore import reservations
 from broker.archive.restore.empty_topics import remove_empty
 from broker.archive.restore.reservations import BLIND_MS_MAX, JOINED_MS_MAX, Reservations
 from broker.common.restore_mark import PRODUCER_ID_MARGIN
-from controller.state import TOPIC, ArchiveHead, ConfigsChanged
+from controller.metadata.state import TOPIC, ArchiveHead, ConfigsChanged
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.archive import layout

@@ -14,7 +14,7 @@ from broker.archive.points import cluster_settings
 from broker.archive.points.point_choice import SEARCHED_POINTS, choose
 from broker.archive.restore.restore_plan import plan_topic
 from broker.archive.view import ArchiveView
-from controller.state import (
+from controller.metadata.state import (
     BROKER,
     GROUP,
     TOPIC,

@@ -16,7 +16,7 @@ from broker.archive.restore.seeding import Seeder
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
-from controller.state import (
+from controller.metadata.state import (
     PartitionMetadata,
     PartitionsChanged,
     Restore,

@@ -11,7 +11,7 @@ from broker.archive.manifests import ancestry
 from broker.archive.manifests.ancestry import Ancestry, shared_generation
 from broker.archive.manifests.takeover import inherit
 from broker.archive.uploads import planning
-from controller.state import ArchiveHead, ClusterState, Restore, TopicMetadata
+from controller.metadata.state import ArchiveHead, ClusterState, Restore, TopicMetadata
 from ottla.core.errors import ProtocolError
 from storage.archive import layout
 from storage.archive.packing import Packer, move_to_pages

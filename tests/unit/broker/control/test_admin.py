@@ -8,8 +8,8 @@ import pytest
 
 from broker.control.admin import TopicAdmin
 from broker.control.requests import NewPartitions, NewTopic
-from controller.rules import LEVEL_MAX, RULES_FEATURE
-from controller.state import TopicRemoved
+from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE
+from controller.metadata.state import TopicRemoved
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
 from tests.support.broker.deciding_controller import DecidingController

@@ -8,7 +8,7 @@ from broker.control import archive_admin
 from broker.control.archive_admin import ArchiveAdmin
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import RestoredTopic
-from controller.state import TOPIC, ArchiveHead, RestoreReleased
+from controller.metadata.state import TOPIC, ArchiveHead, RestoreReleased
 from ottla.core.errors import ProtocolError
 from tests.support.broker.deciding_controller import DecidingController
 from tests.support.controller.cluster_states import Cluster

@@ -11,10 +11,10 @@ import pytest
 from broker.control.client import BrokerIdentity, ControllerClient, DirectoryReport
 from broker.control.metadata_cache import MetadataCache
 from broker.control.settings import ControlSettings
-from controller.codec import record_message
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
-from controller.state import Endpoint
+from controller.metadata.codec import record_message
+from controller.metadata.state import Endpoint
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.problems import ProblemKind

@@ -10,10 +10,10 @@ from dataclasses import replace
 import pytest
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from controller.codec import encode_snapshot, record_message
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
-from controller.state import (
+from controller.metadata.codec import encode_snapshot, record_message
+from controller.metadata.state import (
     AclAdded,
     AclRemoved,
     ClusterState,

@@ -9,8 +9,8 @@ from broker.control import log_end_reports
 from broker.control.log_end_reports import LogEndReports, PartitionId
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import LogPosition
-from controller.codec import decode_snapshot, encode_snapshot
 from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import decode_snapshot, encode_snapshot
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.cluster_states import Cluster
 from tests.support.virtual_time import run_on_virtual_time

@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
-from controller.mirror_state import MirrorState
-from controller.state import (
+from controller.metadata.mirror_state import MirrorState
+from controller.metadata.state import (
     ConfigsChanged,
     ControllerInOffice,
     ProducerIdsAllocated,

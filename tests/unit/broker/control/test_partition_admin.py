@@ -7,7 +7,7 @@ import pytest
 from broker.control.commands import CommandOutcome
 from broker.control.metadata_cache import MetadataCache
 from broker.control.partition_admin import PartitionAdmin
-from controller.commands import apply
+from controller.decisions.commands import apply
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -9,10 +9,10 @@ from broker.control import replica_reports
 from broker.control.metadata_cache import MetadataCache
 from broker.control.replica_reports import PartitionId, ReplicaReports
 from broker.control.requests import ReplicaState
-from controller.codec import decode_snapshot, encode_snapshot
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.state import PartitionsChanged, TopicRemoved
+from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.state import PartitionsChanged, TopicRemoved
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.controller.cluster_states import Cluster
 from tests.support.virtual_time import run_on_virtual_time

@@ -8,12 +8,12 @@ import pytest
 from broker.control.locator import KnownController
 from broker.control.metadata_cache import MetadataCache
 from broker.control.session import ControlSession, MetadataReceiver
-from controller.codec import record_message
+from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
-from controller.state import ProducerIdsAllocated
+from controller.metadata.codec import record_message
+from controller.metadata.state import ProducerIdsAllocated
 from controller.timeouts import UsualDelay
-from controller.upgrades import THIS_RELEASE
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.slicing import finish
 from tests.support.broker.fake_controller import CLUSTER, FakeCall, FakeController

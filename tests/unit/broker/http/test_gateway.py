@@ -9,8 +9,8 @@ from broker.control.metadata_cache import MetadataCache
 from broker.generated.gateway_pb2 import Forward, Forwarded, GatewayRequest
 from broker.http.gateway.forwarding import Forwarding
 from broker.http.gateway.gateway import Gateway
-from controller.rules import RULES_FEATURE
-from controller.state import Account, FeatureChanged
+from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import Account, FeatureChanged
 from ottla.core.errors import ProtocolError
 
 

@@ -10,7 +10,12 @@ from broker.http.readiness import (
     broker_reasons,
     controller_reasons,
 )
-from controller.state import ClusterState, PartitionMetadata, PartitionsChanged, TopicCreated
+from controller.metadata.state import (
+    ClusterState,
+    PartitionMetadata,
+    PartitionsChanged,
+    TopicCreated,
+)
 from ottla.core.problems import Problem, ProblemKind
 
 TOPIC_ID = bytes(15) + b"\x01"

@@ -10,7 +10,7 @@ import pytest
 from broker.mirror.copying.batches import renumber
 from broker.mirror.copying.fetcher import BACKLOG_PARTITIONS_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX
 from broker.mirror.copying.partition_copy import PARTITION_BYTES, POLL_MS_MAX, UNCOMMITTED_BYTES_MAX
-from controller.mirror_state import MirrorState
+from controller.metadata.mirror_state import MirrorState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch, empty_batch
 from ottla.record.compression import Compression

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from broker.mirror.copying import routing
-from controller.mirror_state import MirrorState
+from controller.metadata.mirror_state import MirrorState
 from tests.support.mirror.model_source import ModelLog, mirroring
 from tests.support.steps import Steps
 from tests.support.virtual_time import on_virtual_time

@@ -7,7 +7,7 @@ import pytest
 from broker.archive.notes import Notes
 from broker.mirror.syncing import rights
 from broker.mirror.syncing.rights import COPIED, Target, plan_rights
-from controller.mirror_state import MirrorLink
+from controller.metadata.mirror_state import MirrorLink
 from ottla.core.errors import ProtocolError
 from tests.support.mirror.entries import entries
 

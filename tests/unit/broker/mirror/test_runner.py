@@ -16,7 +16,7 @@ from broker.mirror.syncing import clients, runner
 from broker.mirror.syncing.groups import REPEAT_MS
 from broker.mirror.syncing.source_groups import SourceGroups
 from broker.mirror.syncing.topics import SourceSettings, TopicSync
-from controller.state import TOPIC
+from controller.metadata.state import TOPIC
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.virtual_time import on_virtual_time

@@ -9,7 +9,7 @@ import pytest
 from broker.control.metadata_cache import MetadataCache
 from broker.mirror.context import MirrorContext
 from broker.mirror.service import RESTART_MS, MirrorService
-from controller.mirror_state import MirrorLinkRemoved
+from controller.metadata.mirror_state import MirrorLinkRemoved
 from ottla.core.errors import ProtocolError
 from tests.support.controller.cluster_states import Cluster
 from tests.support.virtual_time import run_on_virtual_time

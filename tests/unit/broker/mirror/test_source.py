@@ -18,7 +18,7 @@ from broker.mirror.syncing import groups
 from broker.mirror.syncing.clients import ACTIVE_MS_MAX, Movements, find_clients
 from broker.mirror.syncing.source_groups import read_groups
 from broker.mirror.syncing.topics import read_settings, unreadable
-from controller.mirror_state import MirrorLink, MirrorSecurity
+from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 from ottla.client import network
 from ottla.client.group_admin import committed_offsets
 from ottla.client.network import SocketNetwork, SocketTransport

@@ -17,9 +17,9 @@ from broker.mirror.switches import reversal, switching
 from broker.mirror.switches.late_writes import LateWrites, late_records, read_promotion
 from broker.mirror.switches.tails import Tails
 from broker.mirror.syncing.clients import find_clients
-from controller.commands import apply
-from controller.mirror_state import MirroredTopicRemoved, MirrorLinkRemoved, MirrorState
-from controller.state import FeatureChanged
+from controller.decisions.commands import apply
+from controller.metadata.mirror_state import MirroredTopicRemoved, MirrorLinkRemoved, MirrorState
+from controller.metadata.state import FeatureChanged
 from ottla.client.model import OffsetSpec
 from ottla.core.backup import from_json
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -4,7 +4,7 @@ import pytest
 
 from broker.archive.notes import Notes
 from broker.mirror.syncing.topics import SourceSettings, is_recreated, new_mirror
-from controller.mirror_state import MirroredTopic
+from controller.metadata.mirror_state import MirroredTopic
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.topic_configs import effective_topic_configs, topic_configs_fault
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from broker.repair.service import RepairService
 from broker.repair.status import RangeState
-from controller.state import FeatureChanged
+from controller.metadata.state import FeatureChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import iter_headers, iter_records
 from tests.support.broker.replication_harness import TOPIC_ID, cluster_of, content, produce

@@ -2,7 +2,7 @@
 
 from broker.generated.repair_pb2 import DAMAGED, INTACT, MISSING, UNAVAILABLE, Read
 from broker.repair.archive_source import read_archived
-from controller.state import Restore
+from controller.metadata.state import Restore
 from ottla.record.batch import iter_headers
 from ottla.record.build import build_batch
 from storage.archive.manifests import write_message

@@ -10,7 +10,7 @@ from broker.replication.follower.follower_session import FollowerSession
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.progress import PartitionView
 from broker.replication.throttle import UNLIMITED, Throttle
-from controller.rules import RULES_FEATURE
+from controller.metadata.rules import RULES_FEATURE
 from ottla.record.batch import iter_headers, iter_records
 from storage.compaction.compactor import Compactor
 from tests.support.storage.compaction import keyed, records_of, runs_here

@@ -26,7 +26,7 @@ from broker.replication.stream import frames
 from broker.replication.stream.transport import ReplicaStream
 from broker.replication.throttle import Throttle
 from broker.replication.without_archive import NoRemoteTier
-from controller.rules import rules_of
+from controller.metadata.rules import rules_of
 from ottla.core.backoff import Backoff
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -6,7 +6,7 @@ import pytest
 
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.replica import UNREAD_APPENDS_MAX
-from controller.rules import RULES_FEATURE
+from controller.metadata.rules import RULES_FEATURE
 from ottla.record.build import build_batch
 from tests.unit.broker.replication.replicating_brokers import Brokers
 from tests.unit.broker.replication.replication_support import Woken, fill, read_recent

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from broker.replication.interfaces import view_of
 from broker.replication.state.progress import PartitionView
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 
 
 def test_the_view_of_metadata() -> None:

@@ -11,7 +11,7 @@ from broker.replication.interfaces import IsrProposal, view_of
 from broker.replication.manager import settle
 from broker.replication.partition import Partition
 from broker.replication.state.isr import IsrChange
-from controller.state import PartitionMetadata
+from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.unit.broker.replication.replication_support import (
     LAG_MS_MAX,

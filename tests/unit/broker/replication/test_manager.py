@@ -10,7 +10,7 @@ import pytest
 import storage.manager.manager
 from broker.control.requests import ReplicaState
 from broker.replication.interfaces import IsrProposal, LeadershipChange
-from controller.state import (
+from controller.metadata.state import (
     BrokerRegistration,
     ClusterState,
     ConfigsChanged,

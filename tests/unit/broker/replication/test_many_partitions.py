@@ -14,7 +14,7 @@ from broker.common.long_lived import LongLived
 from broker.replication import manager
 from broker.replication.health import periodic_checks
 from broker.replication.interfaces import IsrProposal
-from controller.state import (
+from controller.metadata.state import (
     ConfigsChanged,
     PartitionMetadata,
     PartitionsChanged,

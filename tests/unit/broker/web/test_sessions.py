@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from broker.generated.gateway_pb2 import ConsoleSession
 from broker.http.site import sessions
 from broker.http.site.sessions import RECHECK_MS, SESSIONS_OF_USER_MAX, Sessions, SessionTable
-from controller.rules import RULES_FEATURE
+from controller.metadata.rules import RULES_FEATURE
 from ottla.core.errors import ErrorCode, ProtocolError
 
 

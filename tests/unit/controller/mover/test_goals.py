@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from controller.codec import record_from_message, record_message
-from controller.demotion import drained_brokers
 from controller.generated import metadata_pb2 as pb
-from controller.goals import Goal, GoalKind, GoalState
+from controller.metadata.codec import record_from_message, record_message
+from controller.metadata.goals import Goal, GoalKind, GoalState
+from controller.metadata.state import ClusterState, PartitionsChanged, TopicRemoved
 from controller.mover import operator_goals, requests
 from controller.mover.delays import STALLED_MS
 from controller.mover.disks import Disks
 from controller.mover.history import History
-from controller.state import ClusterState, PartitionsChanged, TopicRemoved
+from controller.partitions.demotion import drained_brokers
 from ottla.core import moves
 from ottla.core.errors import ProtocolError
 from tests.support.controller.healing_cluster import DELAY_MS, HealingCluster

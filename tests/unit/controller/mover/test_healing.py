@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from controller.generated import metadata_pb2 as pb
+from controller.metadata.state import MoveReason, PartitionsChanged, Restore
 from controller.mover.delays import STALLED_MS
 from controller.mover.healing import COPIES_MAX, COPY_BYTES_MAX
 from controller.mover.history import History
 from controller.mover.planning import REPORTS_MS_MAX
-from controller.state import MoveReason, PartitionsChanged, Restore
 from ottla.core.healing import HealingMove
 from tests.support.controller.healing_cluster import DELAY_MS, HealingCluster
 

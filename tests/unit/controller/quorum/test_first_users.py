@@ -7,6 +7,7 @@ import pytest
 
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
+from controller.metadata.state import ClusterCreated, ScramCredentialChanged
 from controller.quorum.bootstrap import format_joiner, format_voter, read_mark
 from controller.quorum.first_users import (
     new_user,
@@ -14,7 +15,6 @@ from controller.quorum.first_users import (
     remove_once_served,
     write_first_users,
 )
-from controller.state import ClusterCreated, ScramCredentialChanged
 from controller.state_machine import Applied
 from ottla.core.errors import ConfigError
 from ottla.core.scram import ScramCredential, ScramMechanism, salted_password

@@ -11,10 +11,10 @@ from unittest.mock import Mock
 import grpc
 import pytest
 
+from controller.decisions.upgrades import FIRST_RELEASE, THIS_RELEASE, Software
 from controller.quorum import bootstrap
 from controller.quorum.inbox import Received
 from controller.quorum.voter_thread import VoterThread
-from controller.upgrades import FIRST_RELEASE, THIS_RELEASE, Software
 from storage.vfs import read_file
 from tests.unit.controller.quorum.handshakes import (
     VOTE,

@@ -12,8 +12,8 @@ import pytest
 from broker.api.handlers.archive import call_archive
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
-from controller.rules import RULES_FEATURE
-from controller.state import FeatureChanged
+from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import FeatureChanged
 from ottla.cli import restore
 from ottla.core.backup import TopicProgress
 from ottla.core.clock import ManualClock

@@ -14,7 +14,7 @@ import pytest
 
 from broker.node.machine import brokers_of
 from broker.server.settings.loading import load_node_settings
-from controller.placement import UsableBroker, place_evenly
+from controller.partitions.placement import UsableBroker, place_evenly
 from ottla.core.certificates.signing import names_of
 from ottla.core.errors import OttlaError
 from ottla.tools.deploy import cluster_folder, installing, preflight, service

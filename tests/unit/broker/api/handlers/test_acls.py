@@ -16,7 +16,7 @@ from broker.api.security.session import ANONYMOUS
 from broker.control import security_admin
 from broker.control.metadata_cache import CatchUp
 from broker.control.security_admin import AclAdmin
-from controller import acl_commands
+from controller.decisions import acl_commands
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey

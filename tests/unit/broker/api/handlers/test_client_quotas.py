@@ -7,7 +7,7 @@ import pytest
 
 from broker.api.handlers import alter_client_quotas, describe_client_quotas
 from broker.control.config_admin import QuotaAdmin
-from controller.state import QuotaEntity
+from controller.metadata.state import QuotaEntity
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import alter_client_quotas_request as altered

@@ -6,7 +6,7 @@ import pytest
 
 from broker.api.handlers import consumer_group_describe, consumer_group_heartbeat, offset_fetch
 from broker.coordinators.groups.settings import GroupSettings
-from controller.state import AclAdded
+from controller.metadata.state import AclAdded
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.consumer_group_describe_request import ConsumerGroupDescribeRequest

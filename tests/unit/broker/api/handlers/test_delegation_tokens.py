@@ -21,7 +21,7 @@ from broker.api.security.sasl.settings import SaslSettings
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
 from broker.control.security_admin import TokenAdmin
-from controller.state import Account, AclAdded
+from controller.metadata.state import Account, AclAdded
 from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
 from ottla.core.scram import ScramMechanism

@@ -11,7 +11,7 @@ from broker.api.handlers import delete_topics
 from broker.api.handlers.deleted_topics import deleted_topic_entries
 from broker.api.security.access import CLUSTER_NAME, Operation
 from broker.control.requests import TopicResult
-from controller.state import (
+from controller.metadata.state import (
     ClusterState,
     DeletedPartitions,
     DeletedTopic,

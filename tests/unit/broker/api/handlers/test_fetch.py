@@ -11,7 +11,7 @@ import pytest
 from broker.api.handlers import fetch
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.control.metadata_cache import MetadataCache
-from controller.state import QuotasChanged
+from controller.metadata.state import QuotasChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import (

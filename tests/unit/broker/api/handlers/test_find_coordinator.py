@@ -6,7 +6,7 @@ from typing import Any, cast
 import pytest
 
 from broker.api.handlers import find_coordinator
-from controller.state import BrokerRegistration
+from controller.metadata.state import BrokerRegistration
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest

@@ -6,7 +6,7 @@ import pytest
 
 from broker.api.handlers import join_group
 from broker.coordinators.runtime.internal_topic import TOPIC
-from controller.state import ConfigsChanged
+from controller.metadata.state import ConfigsChanged
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.join_group_request import (
     JoinGroupRequest,

@@ -14,7 +14,7 @@ from broker.api.handlers import (
     create_topics,
     incremental_alter_configs,
 )
-from controller.bounds import ITEMS_MAX
+from controller.decisions.bounds import ITEMS_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages import alter_client_quotas_request as quotas
 from ottla.protocol.messages import alter_configs_request as old_configs

@@ -10,7 +10,7 @@ from broker.api.audit.summary import summary
 from broker.api.handlers import incremental_alter_configs
 from broker.api.handlers.lazy_mirror import LazyMirror
 from broker.api.security.access import CLUSTER_NAME, Operation
-from controller.rules import RULES_FEATURE
+from controller.metadata.rules import RULES_FEATURE
 from ottla.core.archive_names import MIRROR, MIRROR_ARGUMENTS
 from ottla.core.errors import ErrorCode
 from ottla.core.mirror import Action

@@ -12,7 +12,7 @@ from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import TopicResult
-from controller.state import QuotasChanged
+from controller.metadata.state import QuotasChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_partitions_request import (

@@ -6,7 +6,7 @@ import pytest
 
 from broker.api.handlers import offset_commit
 from broker.coordinators.groups.requests import FetchRequest
-from controller.state import DeletedTopic
+from controller.metadata.state import DeletedTopic
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.offset_commit_request import (
     OffsetCommitRequest,

@@ -10,7 +10,7 @@ from broker.api.quotas.client_quotas import ClientQuotas
 from broker.control.metadata_cache import MetadataCache
 from broker.shares.delivery.acknowledgements import AcknowledgeType
 from broker.shares.delivery.machine import Counts
-from controller.state import QuotasChanged
+from controller.metadata.state import QuotasChanged
 from ottla.core.errors import ErrorCode
 from ottla.protocol.messages.share_fetch_request import FetchPartition, FetchTopic, ForgottenTopic
 from tests.support.in_loop import in_loop, turns

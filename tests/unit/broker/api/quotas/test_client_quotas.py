@@ -6,7 +6,7 @@ from broker.api.quotas import client_quotas
 from broker.api.quotas.client_quotas import ClientQuotas, client_of
 from broker.api.quotas.table import Client, QuotaKind
 from broker.control.metadata_cache import MetadataCache
-from controller.state import QuotaEntity, QuotasChanged
+from controller.metadata.state import QuotaEntity, QuotasChanged
 from ottla.core.clock import ManualClock
 
 PRODUCE, FETCH, REQUEST = QuotaKind.PRODUCE, QuotaKind.FETCH, QuotaKind.REQUEST

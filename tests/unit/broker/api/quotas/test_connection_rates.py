@@ -5,7 +5,7 @@ import pytest
 from broker.api.quotas import connection_rates
 from broker.api.quotas.connection_rates import ConnectionRates
 from broker.control.metadata_cache import MetadataCache
-from controller.state import QuotasChanged
+from controller.metadata.state import QuotasChanged
 from ottla.core.clock import ManualClock
 
 RATE = "connection_creation_rate"

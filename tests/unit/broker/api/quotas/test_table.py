@@ -4,7 +4,7 @@ import pytest
 
 from broker.api.quotas import table
 from broker.api.quotas.table import Client, QuotaKind, QuotaTable
-from controller.state import QuotaEntity
+from controller.metadata.state import QuotaEntity
 
 PRODUCE, FETCH = QuotaKind.PRODUCE, QuotaKind.FETCH
 BY_PRECEDENCE: list[tuple[QuotaEntity, tuple[str | None, str | None]]] = [

@@ -12,7 +12,7 @@ from broker.api.security.access import Operation, ResourceType
 from broker.api.security.authorizer import AclAuthorizer, AllowAll, authorized_operations
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
-from controller.state import Account, AclAdded, AclRemoved, ClusterState, Record
+from controller.metadata.state import Account, AclAdded, AclRemoved, ClusterState, Record
 from ottla.core.acls import CLUSTER_NAME, Acl, AclPermission, PatternType
 from ottla.core.authorization import Decision, Rule
 

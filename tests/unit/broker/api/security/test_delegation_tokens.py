@@ -10,7 +10,7 @@ from broker.api.security.sasl.credentials import Credentials, Derivations
 from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Proof
 from broker.api.security.sasl.scram import ScramExchange
 from broker.control.metadata_cache import MetadataCache
-from controller.state import ClusterState, DelegationToken, DelegationTokenRemoved
+from controller.metadata.state import ClusterState, DelegationToken, DelegationTokenRemoved
 from ottla.core.clock import ManualClock
 from ottla.core.scram import ScramMechanism
 from tests.support.security.sasl import converse, scram_client

@@ -15,7 +15,7 @@ from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.permissions import access_checks, may_do_all, permitted
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
-from controller.state import AclAdded
+from controller.metadata.state import AclAdded
 from ottla.core.acls import WILDCARD, Acl, AclPermission, PatternType
 from ottla.protocol.api import api_spec
 from ottla.protocol.entities import EntityType, entities

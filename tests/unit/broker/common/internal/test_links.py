@@ -11,7 +11,7 @@ from broker.common.internal.link_service import CALLS_MAX, LinkService
 from broker.common.internal.links import Links
 from broker.common.internal.server import GrpcServer
 from broker.control.metadata_cache import MetadataCache
-from controller.state import BrokerRegistration
+from controller.metadata.state import BrokerRegistration
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop, turns
 from tests.support.waiting import SECONDS_MAX

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from broker.common.internal.proof import PeerCertificate, Proof, names_in
-from controller.commands import decide
+from controller.decisions.commands import decide
 from controller.generated import metadata_pb2 as pb
-from controller.state import ClusterState, FeatureChanged
+from controller.metadata.state import ClusterState, FeatureChanged
 
 
 class Peer:

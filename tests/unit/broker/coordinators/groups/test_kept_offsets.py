@@ -6,7 +6,7 @@ import pytest
 
 from broker.coordinators.groups.requests import CommitRequest, FetchRequest, OffsetToCommit
 from broker.replication.interfaces import TransactionMarker
-from controller.state import (
+from controller.metadata.state import (
     DeletedPartitions,
     DeletedTopic,
     DeletedTopicForgotten,

@@ -9,7 +9,7 @@ import pytest
 
 from broker.control.requests import NewTopic, TopicResult
 from broker.coordinators.runtime.internal_topic import InternalTopic
-from controller.state import TopicMetadata
+from controller.metadata.state import TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop
 

@@ -8,7 +8,7 @@ import pytest
 
 from broker.coordinators.runtime import internal_topic
 from broker.coordinators.runtime.router import Router
-from controller.state import PartitionMetadata, TopicMetadata
+from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop, turns
 

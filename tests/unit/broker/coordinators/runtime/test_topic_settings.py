@@ -11,7 +11,7 @@ from broker.coordinators.runtime.topic_settings import (
     settings_of,
 )
 from controller.generated import metadata_pb2 as pb
-from controller.state import ALL_BROKERS, BROKER, TOPIC
+from controller.metadata.state import ALL_BROKERS, BROKER, TOPIC
 from ottla.core.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.topic_configs import topic_configs_fault

@@ -16,7 +16,7 @@ from broker.node.recovery.metadata_copy import (
     write_quorum_mark,
 )
 from controller.generated import metadata_pb2 as pb
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from ottla.core.clock import ManualClock
 from storage.directories.directory import LogDirectory, StopState
 from storage.vfs import replace_file

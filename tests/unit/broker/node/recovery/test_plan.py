@@ -10,11 +10,11 @@ import pytest
 from broker.node.recovery import report
 from broker.node.recovery.inventory import Inventory
 from broker.node.recovery.plan import Choices, Plan, plan_recovery
-from controller.codec import decode_snapshot, encode_snapshot
 from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.rules import rules_of
+from controller.metadata.state import TOPIC, PartitionMetadata, TopicMetadata
 from controller.quorum.replacement import StoredVoter
-from controller.rules import rules_of
-from controller.state import TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import Uuid
 from tests.support.controller.cluster_states import CLUSTER, Cluster

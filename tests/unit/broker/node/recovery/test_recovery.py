@@ -11,11 +11,11 @@ from broker.node.recovery.metadata_copy import COPY_NAME, read_quorum_mark
 from broker.node.recovery.plan import Plan
 from broker.node.recovery.recovery import NodeFolders, execute, read_plan, stopped
 from controller.generated import metadata_pb2 as pb
+from controller.metadata.rules import LEVEL_MAX
 from controller.quorum import library
 from controller.quorum.bootstrap import format_voter, open_voter, read_mark
 from controller.quorum.commands import encode_command
 from controller.quorum.snapshot import load_snapshot
-from controller.rules import LEVEL_MAX
 from ottla.core.errors import ConfigError
 from storage.vfs import read_file, replace_file
 from tests.support.controller.cluster_states import CLUSTER, Cluster

@@ -8,7 +8,7 @@ import itertools
 from broker.node.recovery.inventory import take_inventory
 from broker.node.recovery.plan import Choices, plan_recovery
 from broker.node.recovery.returning_logs import return_logs
-from controller.state import ClusterState
+from controller.metadata.state import ClusterState
 from storage import names
 from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState

@@ -12,7 +12,7 @@ from broker.node.testing.channel import controlled
 from broker.node.testing.controlled import ControlledNode
 from broker.node.testing.disk import Disk, full_disks
 from broker.node.testing.network import install, partitions
-from controller.fencing import refuses, responds
+from controller.active.fencing import refuses, responds
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ConfigError
 from ottla.tools.local.ports import free_ports

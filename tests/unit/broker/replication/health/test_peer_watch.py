@@ -13,8 +13,8 @@ from broker.replication.health.peer_watch import TICK_MS, PeerWatch
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.progress import BrokerView
-from controller.rules import RULES_FEATURE
-from controller.state import BrokerRegistration
+from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import BrokerRegistration
 from ottla.core.problems import ProblemKind
 from tests.unit.broker.replication.replication_support import BROKERS, TOPIC_ID, Host, fill
 

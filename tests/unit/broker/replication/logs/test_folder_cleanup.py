@@ -16,8 +16,8 @@ from broker.control.requests import ReplicaState
 from broker.replication.logs import folder_cleanup
 from broker.replication.manager import ReplicaManager
 from broker.replication.settings import ReplicationSettings
-from controller.codec import decode_snapshot, encode_snapshot
 from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import decode_snapshot, encode_snapshot
 from ottla.core.deleted_topics import deleted_name
 from ottla.core.problems import ProblemKind
 from storage.directories.directory import StopState

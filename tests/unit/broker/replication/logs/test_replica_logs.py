@@ -12,7 +12,7 @@ from broker.control.requests import ReplicaState
 from broker.replication.health.replica_health import disk_problems
 from broker.replication.logs.log_state import LogState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
-from controller.state import PartitionMetadata, TopicMetadata
+from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.core.clock import ManualClock
 from ottla.core.problems import ProblemKind
 from storage.checkpoints.cache import MemoryStore

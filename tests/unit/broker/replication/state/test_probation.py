@@ -14,7 +14,12 @@ from broker.replication.interfaces import view_of
 from broker.replication.leader.subscription import Subscription
 from broker.replication.state.probation import WAIT_MS
 from broker.replication.stream.frames import Subscribe
-from controller.state import BrokerRegistration, ClusterState, PartitionMetadata, TopicMetadata
+from controller.metadata.state import (
+    BrokerRegistration,
+    ClusterState,
+    PartitionMetadata,
+    TopicMetadata,
+)
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.directories.directory import StopState
 from tests.unit.broker.replication.replication_support import TOPIC_ID, Host, fill, leader_session

@@ -8,7 +8,7 @@ from broker.replication.follower import followed_partition
 from broker.replication.leader import leader_session as leader_module
 from broker.replication.state.partition_machine import Role
 from broker.replication.state.progress import PartitionView
-from controller.rules import RULES_FEATURE
+from controller.metadata.rules import RULES_FEATURE
 from storage.runtime.lookups import LOADS_MAX
 from storage.segments.placeholders import given_up
 from tests.support.storage.compaction import keyed

@@ -7,7 +7,7 @@ import pytest
 from broker.control.metadata_cache import MetadataCache
 from broker.server.settings import NodeSettings
 from broker.server.settings.live import LiveSettings
-from controller.state import ClusterState, ConfigsChanged, Record
+from controller.metadata.state import ClusterState, ConfigsChanged, Record
 from tests.support.broker.node_settings import node_settings
 
 BASE = node_settings(max_connections=50)

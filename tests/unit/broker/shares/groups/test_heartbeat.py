@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from broker.shares.groups import heartbeat
-from controller.state import GROUP as GROUP_RESOURCE
-from controller.state import ConfigsChanged
+from controller.metadata.state import GROUP as GROUP_RESOURCE
+from controller.metadata.state import ConfigsChanged
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.in_loop import in_loop
 from tests.support.shares.share_group_cluster import GROUP, ShareGroupCluster, T, U, refusal

@@ -6,8 +6,8 @@ import pytest
 
 from broker.shares.state import client, share_coordinator
 from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, StateBatch
-from controller.state import SHARE_STATE_TOPIC as STATE
-from controller.state import (
+from controller.metadata.state import SHARE_STATE_TOPIC as STATE
+from controller.metadata.state import (
     DeletedPartitions,
     DeletedTopic,
     FeatureChanged,

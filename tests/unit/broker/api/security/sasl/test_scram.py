@@ -14,7 +14,7 @@ from broker.api.security.sasl.credentials import Credentials, TokenCredential
 from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Challenge, Proof
 from broker.api.security.sasl.scram import ScramExchange
 from broker.control.metadata_cache import MetadataCache
-from controller.state import ScramCredentialChanged
+from controller.metadata.state import ScramCredentialChanged
 from ottla.core.scram import ScramCredential, ScramMechanism
 from tests.support.security.sasl import converse, credential, credentials, metadata, scram_client
 

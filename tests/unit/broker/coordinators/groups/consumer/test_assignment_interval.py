@@ -12,7 +12,7 @@ from broker.coordinators.groups.consumer.records import StoredCurrent
 from broker.coordinators.groups.modern.records import NOTHING, MemberState
 from broker.coordinators.groups.records import encode
 from broker.coordinators.runtime.partitions import GroupedPartitions
-from controller.state import ConfigsChanged
+from controller.metadata.state import ConfigsChanged
 from tests.support.coordinators.consumer_driver import TOPIC, ConsumerDriver, subscription
 from tests.support.coordinators.group_driver import SETTINGS
 from tests.support.in_loop import in_loop

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from broker.shares.delivery.dead_letters.destination import ENABLE, Undeliverable, find
-from controller.mirror_state import MirrorState
-from controller.state import TOPIC, ConfigsChanged
+from controller.metadata.mirror_state import MirrorState
+from controller.metadata.state import TOPIC, ConfigsChanged
 from tests.unit.controller.mirror_states import mirrored, set_state
 
 

@@ -1,0 +1,413 @@
+"""The tasks that the active controller starts by itself.
+
+A new active controller first commits a command with the Raft term as its controller epoch. Before
+this command is applied, the controller decides nothing. It then gives every live broker a fresh
+lease and dials it (SAFETY.md, rule 12). From then on it reacts to these events:
+
+    a broker is quiet for a moment    → ping it
+    a lease expires                   → fence the broker
+    a stream is reset                 → dial the broker; if it refuses, fence it, else wait for the
+                                        lease to expire
+    a fenced broker is ready and has
+      applied all up to its fencing   → unfence it
+    a preferred leader is in sync     → elect it, at regular intervals
+
+Each reaction is a command. A command about a broker takes effect only if the broker epoch is still
+the same when it is applied.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from controller.active.fencing import REDIAL_PAUSES_MS, Refuses, Responds
+from controller.active.leases import LONGER_MAX, Leases
+from controller.active.sessions import BrokerSession, Sessions
+from controller.generated import metadata_pb2 as pb
+from controller.image import MetadataImage, Signal
+from controller.metadata.rules import LEVEL_FIRST, LEVEL_MAX
+from controller.metadata.staging import OBJECTS_PER_STEP
+from controller.metadata.state import BrokerRegistration
+from controller.partitions.demotion import demoted_brokers, is_imbalanced
+from controller.quorum.metadata_log import (
+    Leadership,
+    MetadataLog,
+    NotLeader,
+    ProposalLost,
+    QuorumBusy,
+)
+from controller.settings import ControllerSettings
+from controller.tasks import repeat, single_error, start_in
+from ottla.core.clock import Clock
+from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.slicing import Steps, run_steps
+
+logger = logging.getLogger(__name__)
+
+TICK_MS: Final = 50
+STALL_MS: Final = 4 * TICK_MS
+"""Only this much of the time between two ticks counts. For the rest, the process stood still."""
+PROPOSAL_MS: Final = 5_000
+RETRY_MS: Final = 50
+
+
+class ActiveController:
+    """The active controller.
+
+    `controller_epoch` is None while this node is not the active controller."""
+
+    def __init__(
+        self,
+        log: MetadataLog,
+        image: MetadataImage,
+        sessions: Sessions,
+        settings: ControllerSettings,
+        clock: Clock,
+        refuses: Refuses,
+        responds: Responds,
+        voter_levels: Callable[[], Mapping[int, int | None]] = dict,
+        first_users: Sequence[pb.ScramCredentialRecord] = (),
+    ) -> None:
+        """`voter_levels` returns the highest level of each voter; None if the voter has not
+        called. If this node creates the cluster, the cluster begins with `first_users`."""
+        self.controller_epoch: int | None = None
+        self.changed = Signal()
+        """Fires when this node becomes the active controller, and when it stops being it."""
+        self._log = log
+        self._image = image
+        self._sessions = sessions
+        self._settings = settings
+        self._clock = clock
+        self._refuses = refuses
+        self._responds = responds
+        self._voter_levels = voter_levels
+        self._first_users = first_users
+        self._leases = Leases(
+            settings.lease_ms, ping_ms=settings.ping_ms, heartbeat_ms=settings.heartbeat_ms
+        )
+        self._leadership = Leadership(None, 0, False)
+        self._is_stuck = False
+        self._ticked_ms = 0
+        self._leadership_changed = asyncio.Event()
+        self._must_reach: dict[int, int] = {}
+        """For each fenced broker, the offset that it must have applied before it is unfenced."""
+        self._busy: set[int] = set()
+        """Brokers about which a proposal is under way."""
+        self._group: asyncio.TaskGroup | None = None
+        image.add_broker_listener(self._on_broker)
+        image.add_removal_listener(self._on_removal)
+        log.add_leadership_listener(self._on_leadership)
+
+    @property
+    def leader_id(self) -> int | None:
+        """The node that leads the quorum, as far as this node knows."""
+        return None if self._is_stuck else self._leadership.leader_id
+
+    def not_controller(self) -> ProtocolError:
+        return ProtocolError(
+            ErrorCode.NOT_CONTROLLER, f"node {self._settings.node_id} is not the active controller"
+        )
+
+    async def run(self) -> None:
+        """Run until cancelled. Raises ConfigError if the metadata belongs to another cluster."""
+        with single_error():
+            await self._run()
+
+    async def _run(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            self._group = group
+            try:
+                self._ticked_ms = self._clock.now_ms()
+                group.create_task(repeat(TICK_MS / 1000, self._tick))
+                group.create_task(self._restore_preferred_leaders())
+                while True:
+                    await self._leadership_changed.wait()
+                    self._leadership_changed.clear()
+                    if self._leadership.is_self and self.controller_epoch is None:
+                        await self._take_office(self._leadership.term)
+            finally:
+                self._group = None
+
+    # ---- entering and leaving
+
+    def set_stuck(self, is_stuck: bool) -> None:
+        """While its voter is stuck, this node is not the active controller, whatever the voter
+        reported last (SAFETY.md, rule 25)."""
+        if is_stuck == self._is_stuck:
+            return
+        if is_stuck and self.controller_epoch is not None:
+            logger.warning("resigning, because the disk or the quorum thread makes no progress")
+        self._is_stuck = is_stuck
+        self._on_leadership(self._leadership)
+
+    def _on_leadership(self, leadership: Leadership) -> None:
+        self._leadership = leadership
+        if self.controller_epoch is not None and not self._leads(self.controller_epoch):
+            logger.info("no longer the active controller (epoch %d)", self.controller_epoch)
+            self.controller_epoch = None
+            self._leases.clear()
+            self._must_reach.clear()
+            self._sessions.end_all(self.not_controller())
+            self.changed.fire()
+        self._leadership_changed.set()
+
+    async def _take_office(self, term: int) -> None:
+        """Commit the controller epoch, then become active. Ends early if this node loses the
+        leadership."""
+        predecessor_id = self._image.state.controller_id
+        is_reported = False
+        while self._leads(term):
+            if self._cannot_store_first_users():
+                if not is_reported:
+                    logger.error(
+                        "the new cluster cannot begin with its first user, because a controller "
+                        "runs a release that stores no users: update that controller"
+                    )
+                is_reported = True
+                await asyncio.sleep(RETRY_MS / 1000)
+                continue
+            command = self._activation_command(term)
+            try:
+                proposal = await self._log.propose(command.SerializeToString(), PROPOSAL_MS)
+            except (NotLeader, ProposalLost, QuorumBusy) as error:
+                logger.info("becoming active at term %d: %s", term, error)
+                await asyncio.sleep(RETRY_MS / 1000)
+                continue
+            result = pb.Result.FromString(proposal.result)
+            if result.error_code == ErrorCode.INCONSISTENT_CLUSTER_ID:
+                raise ConfigError(result.message)
+            if result.error_code:
+                logger.warning("cannot become active at term %d: %s", term, result.message)
+                return
+            await self._image.wait_index(proposal.index)
+            if self._leads(term):
+                self._enter(term, predecessor_id)
+            return
+
+    def _activation_command(self, term: int) -> pb.Command:
+        command = pb.TakeOffice(
+            controller_id=self._settings.node_id,
+            cluster_id=self._settings.cluster_id,
+            default_min_insync_replicas=self._settings.min_insync_replicas,
+            default_unclean_leader_election=self._settings.unclean_leader_election,
+        )
+        if not self._image.state.cluster_id:
+            level = self._level_of_new_cluster()
+            if level > LEVEL_FIRST:  # a voter of the first release does not know the fields
+                command.level_of_new_cluster = level
+                command.first_credentials.extend(self._first_users)
+        return pb.Command(controller_epoch=term, take_office=command)
+
+    def _level_of_new_cluster(self) -> int:
+        known = [top for top in self._voter_levels().values() if top is not None]
+        return min([LEVEL_MAX, *known])
+
+    def _cannot_store_first_users(self) -> bool:
+        """Whether the cluster would begin without its first users, and nobody could log in."""
+        return (
+            bool(self._first_users)
+            and not self._image.state.cluster_id
+            and self._level_of_new_cluster() <= LEVEL_FIRST
+        )
+
+    def _leads(self, term: int) -> bool:
+        return self._leadership.is_self and self._leadership.term == term and not self._is_stuck
+
+    def _enter(self, term: int, predecessor_id: int | None) -> None:
+        logger.info("active controller, epoch %d", term)
+        self.controller_epoch = term
+        now_ms = self._clock.now_ms()
+        for broker in self._image.state.brokers.values():
+            if broker.fenced:
+                self._must_reach[broker.broker_id] = self._image.offset
+            else:
+                self._leases.renew(broker.broker_id, broker.broker_epoch, now_ms)
+                self._spawn(self._fence_if_refused(broker, (0,)))
+                if broker.broker_id == predecessor_id != self._settings.node_id:
+                    self._leases.ping(broker.broker_id, now_ms)
+                    self._spawn(self._ping_by_dialing(broker))
+        self.changed.fire()
+
+    # ---- pings
+
+    def _ping(self, broker_id: int, now_ms: int) -> None:
+        """Ping a broker over its session. Without a session, only heartbeats decide."""
+        session = self._sessions.get(broker_id)
+        if session is not None and session.connection is not None:
+            self._leases.ping(broker_id, now_ms)
+            session.connection.ping(partial(self._pong, broker_id, session.broker_epoch))
+
+    async def _ping_by_dialing(self, broker: BrokerRegistration) -> None:
+        """Ping the broker in the process of the previous active controller. The quorum has probably
+        replaced that process for its silence, and then it will begin no session."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LONGER_MAX * self._settings.lease_ms / 1000):
+                if await self._responds(broker.internal_host, broker.internal_port):
+                    self._pong(broker.broker_id, broker.broker_epoch)
+
+    def _pong(self, broker_id: int, broker_epoch: int) -> None:
+        self._leases.pong(broker_id, broker_epoch, self._clock.now_ms())
+
+    # ---- events of sessions
+
+    def session_heard(self, session: BrokerSession) -> None:
+        """The broker sent a message. Renew its lease, or unfence it if it is ready."""
+        broker = self._image.state.brokers.get(session.broker_id)
+        if broker is None or broker.broker_epoch != session.broker_epoch:
+            return
+        if not broker.fenced:
+            self._leases.renew(session.broker_id, session.broker_epoch, self._clock.now_ms())
+            return
+        reached = session.applied_offset >= self._must_reach.get(
+            broker.broker_id, self._image.offset
+        )
+        if session.ready and reached and not broker.in_controlled_shutdown:
+            kind = pb.Command(
+                unfence_broker=pb.UnfenceBroker(
+                    broker_id=broker.broker_id, broker_epoch=broker.broker_epoch
+                )
+            )
+            self._spawn(self._propose_about(broker.broker_id, kind, "is ready: unfence it"))
+
+    def session_lost(self, session: BrokerSession) -> None:
+        """The stream of a broker was reset, and the broker has no newer one."""
+        broker = self._image.state.brokers.get(session.broker_id)
+        if broker is not None and broker.broker_epoch == session.broker_epoch:
+            self._leases.cancel_ping(broker.broker_id)
+            self._spawn(self._fence_if_refused(broker, REDIAL_PAUSES_MS))
+
+    def _on_broker(self, broker: BrokerRegistration) -> None:
+        """A registration changed."""
+        session = self._sessions.get(broker.broker_id)
+        if session is not None and session.broker_epoch != broker.broker_epoch:
+            session.end(
+                ProtocolError(
+                    ErrorCode.STALE_BROKER_EPOCH,
+                    f"another process has registered as broker {broker.broker_id}",
+                )
+            )
+        if self.controller_epoch is None:
+            return
+        if broker.fenced:
+            self._leases.end(broker.broker_id)
+            self._must_reach[broker.broker_id] = self._image.offset
+        else:
+            self._must_reach.pop(broker.broker_id, None)
+            self._leases.renew(broker.broker_id, broker.broker_epoch, self._clock.now_ms())
+
+    def _on_removal(self, broker_id: int) -> None:
+        """A broker was unregistered. If it is still running, it must stop."""
+        self._leases.forget(broker_id)
+        self._must_reach.pop(broker_id, None)
+        session = self._sessions.get(broker_id)
+        if session is not None:
+            session.end(
+                ProtocolError(ErrorCode.STALE_BROKER_EPOCH, f"broker {broker_id} was unregistered")
+            )
+
+    # ---- proposals
+
+    async def _fence_if_refused(self, broker: BrokerRegistration, pauses: tuple[int, ...]) -> None:
+        for pause_ms in pauses:
+            await asyncio.sleep(pause_ms / 1000)
+            if self._settled(broker):
+                return
+            if await self._refuses(broker.internal_host, broker.internal_port):
+                if not self._settled(broker):
+                    await self._fence(broker.broker_id, broker.broker_epoch, "is dead")
+                return
+
+    def _settled(self, broker: BrokerRegistration) -> bool:
+        """Whether there is no need to dial the broker: it is fenced, replaced or connected again,
+        or this node is not the active controller."""
+        now = self._image.state.brokers.get(broker.broker_id)
+        return (
+            self.controller_epoch is None
+            or now is None
+            or now.fenced
+            or now.broker_epoch != broker.broker_epoch
+            or self._sessions.get(broker.broker_id) is not None
+        )
+
+    async def _fence(self, broker_id: int, broker_epoch: int, why: str) -> None:
+        kind = pb.Command(
+            fence_broker=pb.FenceBroker(broker_id=broker_id, broker_epoch=broker_epoch)
+        )
+        await self._propose_about(broker_id, kind, f"{why}: fence it")
+
+    async def _propose_about(self, broker_id: int, command: pb.Command, why: str) -> None:
+        """Propose a command once. If it fails, the next event that requires it proposes it
+        again."""
+        if self.controller_epoch is None or broker_id in self._busy:
+            return
+        self._busy.add(broker_id)
+        try:
+            logger.info("broker %d %s", broker_id, why)
+            command.controller_epoch = self.controller_epoch
+            await self._propose(command)
+        finally:
+            self._busy.discard(broker_id)
+
+    async def _propose(self, command: pb.Command) -> None:
+        try:
+            proposal = await self._log.propose(command.SerializeToString(), PROPOSAL_MS)
+        except (NotLeader, ProposalLost, QuorumBusy) as error:
+            logger.info("%s: %s", command.WhichOneof("kind"), error)
+            return
+        result = pb.Result.FromString(proposal.result)
+        if result.error_code:
+            logger.info("%s: %s", command.WhichOneof("kind"), result.message)
+        await self._image.wait_index(proposal.index)
+
+    def _spawn(self, work: Coroutine[object, object, None]) -> None:
+        start_in(self._group, work)
+
+    def _tick(self) -> None:
+        """Ping the quiet brokers, and fence those whose leases have expired."""
+        now_ms = self._clock.now_ms()
+        gap_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
+        self._leases.note_own_delay(gap_ms - TICK_MS, now_ms)
+        if self.controller_epoch is None:
+            return
+        if gap_ms > STALL_MS:
+            self._leases.extend(gap_ms - STALL_MS, now_ms)
+        for broker_id in self._leases.due_for_ping(now_ms):
+            self._ping(broker_id, now_ms)
+        for broker_id, broker_epoch, why in self._leases.expired(now_ms):
+            if broker_id not in self._busy:
+                self._spawn(self._fence(broker_id, broker_epoch, why.value))
+
+    async def _restore_preferred_leaders(self) -> None:
+        settings = self._settings
+        check_ms = settings.leader_imbalance_check_ms
+        balanced_offset = None  # of the metadata in which the last check found nothing to do
+        while settings.auto_leader_rebalance:
+            await asyncio.sleep(
+                check_ms / 1000 if check_ms else settings.leader_imbalance_check_seconds
+            )
+            offset = self._image.offset
+            if self.controller_epoch is None or offset == balanced_offset:
+                continue
+            if not await run_steps(self._imbalanced()):
+                balanced_offset = offset
+            elif self.controller_epoch is not None:
+                command = pb.Command(
+                    controller_epoch=self.controller_epoch,
+                    elect_preferred_leaders=pb.ElectPreferredLeaders(),
+                )
+                await self._propose(command)
+
+    def _imbalanced(self) -> Steps[bool]:
+        demoted = demoted_brokers(self._image.state)
+        topics = [*self._image.state.topics.values()]
+        for number, partition in enumerate((p for topic in topics for p in topic.partitions), 1):
+            if is_imbalanced(partition, demoted):
+                return True
+            if not number % OBJECTS_PER_STEP:
+                yield
+        return False

@@ -1,0 +1,83 @@
+"""Removes deleted topics and delegation tokens from the metadata when their time is over.
+
+The active controller decides this by the cluster's time. Brokers keep the folders until the
+metadata says that the topic is purged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from controller.active.active_controller import PROPOSAL_MS, ActiveController
+from controller.decisions.deletion_commands import expired_topics
+from controller.generated import metadata_pb2 as pb
+from controller.image import MetadataImage
+from controller.quorum.metadata_log import ProposalLost
+from ottla.core.clock import Clock, expiry_timestamp_ms
+from ottla.core.errors import ProtocolError
+
+logger = logging.getLogger(__name__)
+
+INTERVAL_MS: Final = 1_000
+
+
+async def purge_expired_topics(
+    active: ActiveController,
+    image: MetadataImage,
+    propose: Callable[[pb.Command, int], Awaitable[pb.Result]],
+    clock: Clock,
+) -> None:
+    """Run until cancelled. `propose` receives a command and its time limit."""
+    while True:
+        while not image.state.deleted_partitions:
+            await image.changed.wait()
+        await asyncio.sleep(INTERVAL_MS / 1000)
+        timestamp_ms = expiry_timestamp_ms(clock)
+        expired = expired_topics(image.state, timestamp_ms)
+        if active.controller_epoch is None or not expired:
+            continue
+        command = pb.Command(
+            controller_epoch=active.controller_epoch,
+            purge_expired_topics=pb.PurgeExpiredTopics(timestamp_ms=timestamp_ms),
+        )
+        try:
+            await propose(command, PROPOSAL_MS)
+        except (ProtocolError, ProposalLost) as error:
+            logger.info("deleted topics are purged later: %s", error)
+            continue
+        for topic in expired:
+            logger.info("purged the deleted topic %s: ottla.topic.undelete.ms is over", topic.name)
+
+
+# Removes expired delegation tokens from the metadata, at regular intervals.
+#
+# An expired token is of no use to anybody, whether it is removed or not: brokers compare its expiry
+# with their clocks. Only the active controller removes tokens.
+
+
+async def remove_expired_tokens(
+    active: ActiveController,
+    image: MetadataImage,
+    propose: Callable[[pb.Command, int], Awaitable[pb.Result]],
+    clock: Clock,
+    interval_ms: int,
+) -> None:
+    """Run until cancelled. `propose` receives a command and its time limit."""
+    while True:
+        await asyncio.sleep(interval_ms / 1000)
+        now_ms = expiry_timestamp_ms(clock)
+        expired = sum(one.expired(now_ms) for one in image.state.delegation_tokens.values())
+        if active.controller_epoch is None or not expired:
+            continue
+        command = pb.Command(
+            controller_epoch=active.controller_epoch,
+            remove_expired_tokens=pb.RemoveExpiredTokens(timestamp_ms=now_ms),
+        )
+        try:
+            await propose(command, PROPOSAL_MS)
+            logger.info("removed %d expired delegation tokens", expired)
+        except (ProtocolError, ProposalLost) as error:
+            logger.info("expired delegation tokens are removed later: %s", error)

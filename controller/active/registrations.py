@@ -1,0 +1,141 @@
+"""Which registrations the active controller refuses before it proposes them. Pure.
+
+Only the active controller knows whether a broker is alive, so these checks are not part of the
+decision in the metadata log. They therefore apply at every level of metadata.version.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from controller.generated import control_pb2
+from controller.generated import metadata_pb2 as pb
+from controller.image import MetadataImage
+from controller.metadata.state import ClusterState
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid
+from ottla.core.problems import Problem, ProblemKind
+
+REFUSALS_MAX: Final = 16
+REPORTED_AFTER_MS: Final = 3_000
+"""A restart can be refused for a moment, until its predecessor is fenced."""
+REPORTED_FOR_MS: Final = 60_000
+UNHEARD: Final = ", unless the first has ended and its lease has not"
+"""Ends a refusal that lasts at most one lease, however long that is."""
+RECOVER: Final = (
+    "start the controllers with their old metadata folders; if those are lost, stop all nodes and "
+    "run 'ottla recover brokers'; if the broker's data is not needed, empty its log.dirs"
+)
+
+
+def check_id_is_free(
+    state: ClusterState, command: pb.RegisterBroker, *, has_session: bool, was_heard: bool
+) -> None:
+    """DUPLICATE_BROKER_REGISTRATION unless the registered incarnation is dead (SAFETY.md, rule 23).
+
+    `has_session`: that incarnation has a session, and `was_heard`: within the time of a lease. A
+    new active controller has no sessions yet. It accepts at once only a process with the same
+    address and directories, which a restart has. Other processes wait for the fencing.
+    """
+    before = state.brokers.get(command.broker_id)
+    if before is None or before.incarnation_id == command.incarnation_id:
+        return
+    address = (before.internal_host, before.internal_port)
+    if has_session:
+        is_alive = was_heard or not before.fenced
+    else:
+        is_restart = address == (command.internal_host, command.internal_port) and (
+            {one.directory_id for one in command.directories} == set(before.directory_ids)
+        )
+        is_alive = before.active and not is_restart
+    if is_alive:
+        raise ProtocolError(
+            ErrorCode.DUPLICATE_BROKER_REGISTRATION,
+            f"broker {command.broker_id} runs at {before.internal_host}:{before.internal_port}, "
+            f"and a second process at {command.internal_host}:{command.internal_port} has the same "
+            f"node.id{'' if has_session else UNHEARD}",
+        )
+
+
+def check_data_is_known(
+    state: ClusterState, offset: int, command: pb.RegisterBroker, topic_ids: Sequence[Uuid]
+) -> None:
+    """LOG_DIR_NOT_FOUND if this metadata does not describe the broker's logs (SAFETY.md, rule 24).
+
+    `offset` is that of the metadata. `topic_ids` are some of the topics whose logs the broker has.
+    """
+    if not topic_ids:
+        return
+    broker_id = command.broker_id
+    before = state.brokers.get(broker_id)
+    known = set(() if before is None else before.directory_ids)
+    if known.isdisjoint(one.directory_id for one in command.directories) and not any(
+        topic_id in state.topics or topic_id in state.deleted_topics for topic_id in topic_ids
+    ):
+        raise ProtocolError(
+            ErrorCode.LOG_DIR_NOT_FOUND,
+            f"the controllers know neither the log directories of broker {broker_id} nor the "
+            "topics in them, so their metadata is new or belongs to another cluster",
+        )
+    last_epoch = max(one.broker_epoch for one in command.directories)
+    if last_epoch > offset:
+        raise ProtocolError(
+            ErrorCode.LOG_DIR_NOT_FOUND,
+            f"broker {broker_id} has used metadata of offset {last_epoch}, and that of the "
+            f"controllers ends at {offset}, so it is new or was restored from an old copy",
+        )
+
+
+def check_nothing_is_forgotten(
+    image: MetadataImage, broker_id: int, seen: control_pb2.MetadataPosition
+) -> None:
+    """LOG_DIR_NOT_FOUND if the broker has seen changes that this metadata lacks (rule 24)."""
+    if not image.has_passed(seen.controller_epoch, seen.offset):
+        raise ProtocolError(
+            ErrorCode.LOG_DIR_NOT_FOUND,
+            f"broker {broker_id} has seen the metadata up to offset {seen.offset} of controller "
+            f"epoch {seen.controller_epoch}, and that of the controllers lacks these changes, so "
+            "it is new or was restored from an old copy",
+        )
+
+
+def problem_of(refusal: ProtocolError) -> Problem | None:
+    """The problem behind an error of this module; None for other errors."""
+    cause = refusal.message or ""
+    match refusal.code:
+        case ErrorCode.DUPLICATE_BROKER_REGISTRATION:
+            remedy = "stop one of them, and give it a node.id and log.dirs of its own"
+            return Problem(ProblemKind.DUPLICATE_NODE_ID, cause, remedy)
+        case ErrorCode.LOG_DIR_NOT_FOUND:
+            return Problem(ProblemKind.UNKNOWN_QUORUM, cause, RECOVER)
+        case _:
+            return None
+
+
+class RefusedRegistrations:
+    """The recent refusals, for operators who ask the cluster and not the refused node."""
+
+    def __init__(self) -> None:
+        self._recent: dict[Uuid, tuple[Problem, int, int]] = {}
+        """By incarnation: the problem, and the times of the first and the last refusal."""
+
+    def note(self, command: pb.RegisterBroker, refusal: ProtocolError, now_ms: int) -> None:
+        problem = problem_of(refusal)
+        if problem is None:
+            return
+        _, first_ms, _ = self._recent.pop(command.incarnation_id, (problem, now_ms, now_ms))
+        self._recent[command.incarnation_id] = (problem, first_ms, now_ms)
+        if len(self._recent) > REFUSALS_MAX:
+            del self._recent[next(iter(self._recent))]
+
+    def forget(self, command: pb.RegisterBroker) -> None:
+        self._recent.pop(command.incarnation_id, None)
+
+    def problems(self, now_ms: int) -> list[Problem]:
+        current = (
+            problem
+            for problem, first_ms, last_ms in self._recent.values()
+            if last_ms - first_ms >= REPORTED_AFTER_MS and now_ms - last_ms < REPORTED_FOR_MS
+        )
+        return list(dict.fromkeys(current))

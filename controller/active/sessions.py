@@ -1,0 +1,146 @@
+"""The streams that send the metadata to brokers. Brokers report how far they have applied it.
+
+One session is one stream of one incarnation of a broker. The controller sends changes from the
+history of the image. A broker that has no metadata, or needs older changes, gets a snapshot in
+chunks. If a broker is ahead, it waits for this controller and never receives older metadata
+(SAFETY.md, rule 13). The controller responds to each message with at least one message, so that the
+broker notices a silent controller.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator
+from typing import Protocol
+
+from controller.decisions.upgrades import FIRST_RELEASE
+from controller.generated import control_pb2 as pb
+from controller.image import MetadataImage, Signal, chunks_of
+from ottla.core.errors import ProtocolError
+
+
+class Connection(Protocol):
+    """The connection that carries a session."""
+
+    def ping(self, on_pong: Callable[[], None]) -> None:
+        """Send a ping, and call `on_pong` when the broker's process responds."""
+        ...
+
+
+class BrokerSession:
+    """One stream. `applied_offset` and `ready` are the broker's last reported values."""
+
+    def __init__(self, broker_id: int, broker_epoch: int, applied_offset: int) -> None:
+        self.broker_id = broker_id
+        self.broker_epoch = broker_epoch
+        self.applied_offset = applied_offset
+        self.ready = False
+        self.heard_ms = 0
+        """When the last message of the broker arrived."""
+        self.software = FIRST_RELEASE
+        """The release that the broker reports when the session begins."""
+        self.connection: Connection | None = None
+        self.ended: ProtocolError | None = None
+        """Why the session must end. The stream's writer sends this error to the broker."""
+        self.disks: pb.DiskReport | None = None
+        self.disks_ms = 0
+        """When `disks` arrived."""
+        self.wants_disks = False
+        """Whether the next message asks the broker for a report."""
+        self.wake = asyncio.Event()
+        self.wake.set()
+        self._sent_offset = applied_offset
+        self._owes_response = True
+
+    def heard(self, request: pb.SessionRequest) -> None:
+        """Process one message of the broker."""
+        self.applied_offset = max(self.applied_offset, request.applied_offset)
+        self.ready = request.ready
+        self._owes_response = True
+        self.wake.set()
+
+    def ask_for_disks(self) -> None:
+        self.wants_disks = self._owes_response = True
+        self.wake.set()
+
+    def end(self, why: ProtocolError) -> None:
+        if self.ended is None:
+            self.ended = why
+        self.wake.set()
+
+    def next_messages(
+        self, image: MetadataImage, controller_epoch: int
+    ) -> Iterator[pb.SessionResponse]:
+        """The messages to send. The caller sends all of them, in order, before it calls this
+        again. The image may change between two of them."""
+        offset = image.offset
+        changes = image.changes_since(self._sent_offset) if self._sent_offset else None
+        if changes is None and offset == 0:
+            changes = []  # there is no metadata yet
+        if changes is None:
+            chunks = chunks_of(image.state.copy().to_records())
+            yield from _messages(chunks, offset, controller_epoch, snapshot=True)
+        for change in changes or ():
+            yield from _messages(change.chunks, change.offset, controller_epoch, snapshot=False)
+        if not changes and changes is not None and self._owes_response:
+            yield pb.SessionResponse(controller_epoch=controller_epoch, offset=self._sent_offset)
+        self._sent_offset = max(self._sent_offset, offset)
+        self._owes_response = False
+
+
+def _messages(
+    chunks: Iterable[pb.SessionResponse], offset: int, controller_epoch: int, *, snapshot: bool
+) -> Iterator[pb.SessionResponse]:
+    message = pb.SessionResponse(
+        controller_epoch=controller_epoch, offset=offset, snapshot_start=snapshot
+    )
+    for chunk in chunks:
+        if message.records:
+            message.more = True
+            yield message
+            message = pb.SessionResponse(controller_epoch=controller_epoch, offset=offset)
+        message.MergeFrom(chunk)
+    yield message
+
+
+class Sessions:
+    """The sessions of all brokers. Only the newest session of a broker counts."""
+
+    def __init__(self) -> None:
+        self._by_broker: dict[int, BrokerSession] = {}
+        self.changed = Signal()
+        """Fires when a broker sends a message, and when a session begins or ends."""
+
+    def begin(self, session: BrokerSession, why: ProtocolError) -> None:
+        """Add a session. If the broker has an older one, end it for the reason `why`."""
+        before = self._by_broker.get(session.broker_id)
+        if before is not None:
+            before.end(why)
+        self._by_broker[session.broker_id] = session
+        self.changed.fire()
+
+    def remove(self, session: BrokerSession) -> bool:
+        """Remove a session whose stream has ended. Returns whether it was the broker's newest."""
+        if self._by_broker.get(session.broker_id) is not session:
+            return False
+        del self._by_broker[session.broker_id]
+        self.changed.fire()
+        return True
+
+    def get(self, broker_id: int) -> BrokerSession | None:
+        return self._by_broker.get(broker_id)
+
+    def end_all(self, why: ProtocolError) -> None:
+        for session in self._by_broker.values():
+            session.end(why)
+
+    def wake_all(self) -> None:
+        for session in self._by_broker.values():
+            session.wake.set()
+
+    def all(self) -> list[BrokerSession]:
+        return list(self._by_broker.values())
+
+    def behind(self, offset: int) -> list[BrokerSession]:
+        """Sessions whose broker has not applied everything up to `offset`."""
+        return [s for s in self._by_broker.values() if s.applied_offset < offset]

@@ -1,0 +1,87 @@
+"""Connects the timekeeper to the voters' clocks, this node's clock and the brokers' sessions.
+
+Clocks travel in the heartbeats of Raft and of the sessions, so they cost no further messages.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from controller.active.active_controller import ActiveController
+from controller.active.timekeeper import Timekeeper
+from controller.generated import control_pb2 as pb
+from ottla.core.clock import TOLERANCE_MS, Clock, ClusterClock, ClusterTime, cluster_clock_of
+
+logger = logging.getLogger(__name__)
+
+INTERVAL_MS: Final = 1_000
+
+
+class TimeService:
+    """`other_clocks` is `QuorumAdmin.other_clocks`."""
+
+    def __init__(
+        self,
+        node_id: int,
+        clock: Clock,
+        active: ActiveController,
+        other_clocks: Callable[[], Mapping[int, int | None]],
+        stored: ClusterTime | None,
+    ) -> None:
+        self.keeper = Timekeeper(stored)
+        self._node_id = node_id
+        self._clock = cluster_clock_of(clock) or ClusterClock(clock)
+        self._active = active
+        self._other_clocks = other_clocks
+        self._heard: dict[int, int] = {}
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        while True:
+            await asyncio.sleep(INTERVAL_MS / 1000)
+            if self._active.leader_id is not None:
+                self.decide()
+
+    def decide(self) -> ClusterTime:
+        """Return the current time. The active controller also sets its node's clock to it."""
+        clock, others = self._clock, self._other_clocks()
+        is_active = self._active.controller_epoch is not None
+        # A follower hears only the leader's clock. A broker in its process knows the majority's.
+        if (known := clock.time()) is not None and known.has_majority:
+            self.keeper.on_confirmed(clock.now_ms(), known)
+        self._heard = {one: found for one, found in others.items() if found is not None}
+        self._heard[self._node_id] = clock.machine.timestamp_ms()
+        time = self.keeper.on_clocks(
+            clock.now_ms(),
+            [*self._heard.values()],
+            voter_count=len(others) + 1,
+            is_active=is_active,
+        )
+        if is_active:
+            clock.set_time(time)
+        return time
+
+    def message(self) -> pb.ClusterTime:
+        time = self.decide()
+        offsets_ms = {
+            node_id: timestamp_ms - time.timestamp_ms
+            for node_id, timestamp_ms in self._heard.items()
+            if abs(timestamp_ms - time.timestamp_ms) > TOLERANCE_MS
+        }
+        return pb.ClusterTime(**time._asdict(), voter_offsets_ms=offsets_ms)
+
+    def confirm(self, jump_ms: int) -> bool:
+        """End the wait. False if the jump is not the one that the operator has seen."""
+        time = self.decide()
+        if not time.jump_ms:
+            return True
+        if abs(time.jump_ms - jump_ms) > TOLERANCE_MS:
+            return False
+        logger.warning("an operator confirms that the time has jumped by %d ms", time.jump_ms)
+        confirmed = ClusterTime(time.timestamp_ms + time.jump_ms)
+        self.keeper.on_confirmed(self._clock.now_ms(), confirmed)
+        self.decide()
+        return True

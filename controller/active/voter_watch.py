@@ -1,0 +1,103 @@
+"""Watches this controller's voter from the event loop (SAFETY.md, rule 25).
+
+A quorum thread that waits for a hung disk cannot report that it has lost the leadership. The event
+loop would continue to respond to heartbeats, and the successor would fence the brokers that stay.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from controller.active.active_controller import ActiveController
+from controller.quorum.members import NO_VOTER, OTHER_DIRECTORY
+from controller.quorum.metadata_log import WatchedVoter
+from controller.tasks import repeat
+from controller.timeouts import Stall
+from ottla.core.clock import Clock
+from ottla.core.problems import Problem, ProblemKind
+
+WATCH_MS: Final = 100
+NO_LEADER_MS: Final = 15_000
+"""An election takes at most a few seconds, also on a slow machine."""
+
+
+class VoterWatch:
+    """Makes the active controller resign while its voter is stuck, and reports the problems of the
+    quorum."""
+
+    def __init__(
+        self, node_id: int, voter: WatchedVoter, active: ActiveController, clock: Clock
+    ) -> None:
+        self._node_id = node_id
+        self._voter = voter
+        self._active = active
+        self._clock = clock
+        self._thread = Stall()
+        self._disk = Stall()
+        self._without_leader_ms = 0
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        await repeat(WATCH_MS / 1000, self.check)
+
+    def check(self) -> None:
+        """Call this every WATCH_MS."""
+        progress, now_ms = self._voter.progress(), self._clock.now_ms()
+        self._thread.observe(progress.turn, now_ms)
+        self._disk.observe(progress.disk_write, now_ms)
+        # The leases of a successor run already, so there is no time to wait for the limit.
+        is_replaced = progress.has_successor and self._thread.duration_ms > 0
+        self._active.set_stuck(is_replaced or self._is_stuck)
+        if self._active.leader_id is None and not self._is_stuck:
+            self._without_leader_ms += WATCH_MS
+        else:
+            self._without_leader_ms = 0
+
+    @property
+    def _is_stuck(self) -> bool:
+        return self._thread.is_stuck or self._disk.is_stuck
+
+    def problems(self) -> Iterator[Problem]:
+        if self._is_stuck:
+            yield self._stuck()
+        elif self._without_leader_ms >= NO_LEADER_MS and self._voter.is_voter:
+            yield self._no_quorum()
+
+    def _stuck(self) -> Problem:
+        if self._disk.duration_ms:
+            cause = f"the disk of metadata.log.dir of controller {self._node_id} does not respond"
+        else:
+            cause = f"the quorum thread of controller {self._node_id} makes no progress"
+        if self._voter.is_alone:
+            cause += ", and no other controller exists, so the metadata cannot change"
+        return Problem(
+            ProblemKind.CONTROLLER_STUCK,
+            cause,
+            "check that disk: the controller continues by itself when the disk responds; if the "
+            "disk works, restart the node",
+        )
+
+    def _no_quorum(self) -> Problem:
+        silent = self._voter.silent_voters()
+        if not silent:
+            return Problem(
+                ProblemKind.NO_QUORUM,
+                "the quorum elects no leader, although all voters respond",
+                "check the load, the disks and the network of the controllers",
+            )
+        for why in silent.values():
+            if NO_VOTER in why or OTHER_DIRECTORY in why:
+                return Problem(
+                    ProblemKind.NOT_A_VOTER,
+                    why,
+                    "if its own metadata folder is lost, stop this controller, empty "
+                    "metadata.log.dir, and start it with --join, never with --initialize",
+                )
+        named = ", ".join(f"{one} ({why})" if why else str(one) for one, why in silent.items())
+        return Problem(
+            ProblemKind.NO_QUORUM,
+            f"the quorum has no leader, and these voters do not respond: {named}",
+            "start them, or check their disks and their network; if their disks are lost for "
+            "good and no controller is active, run 'ottla recover controller' on this node",
+        )

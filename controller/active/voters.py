@@ -1,0 +1,219 @@
+"""Serves the requests of brokers that describe or change the voters of the quorum.
+
+Kafka retires a controller in two steps: it removes the voter, and then its registration. Here the
+set of voters is the only stored record of a controller, so the first step does all the work. The
+active controller remembers the voters that it removed, and confirms the second step once for each.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping
+from typing import Final
+
+from controller.active.active_controller import ActiveController
+from controller.active.sessions import Sessions
+from controller.decisions.upgrades import Software
+from controller.generated import control_pb2 as pb
+from controller.image import MetadataImage
+from controller.quorum.metadata_log import (
+    NotLeader,
+    ProposalLost,
+    QuorumAdmin,
+    QuorumDescription,
+    QuorumReplica,
+)
+from controller.quorum.voter_set import HOST_BYTES_MAX, VoterNode
+from ottla.core.addresses import Address
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import NIL_UUID
+
+TIMEOUT_MS_MAX: Final = 120_000
+REMOVED_VOTERS_MAX: Final = 64
+
+
+class VoterCalls:
+    """The part of the service `Control` for voters. `admin` is None if the quorum does not support
+    these requests."""
+
+    def __init__(
+        self,
+        admin: QuorumAdmin | None,
+        cluster_id: str,
+        active: ActiveController,
+        image: MetadataImage,
+        sessions: Sessions,
+    ) -> None:
+        self._admin = admin
+        self._cluster_id = cluster_id
+        self._active = active
+        self._image = image
+        self._sessions = sessions
+        self._removed: deque[int] = deque(maxlen=REMOVED_VOTERS_MAX)
+
+    def controllers(self) -> list[str]:
+        """host:port of the voters' internal listeners, for voters that were added with this
+        address."""
+        return [] if self._admin is None else [str(one) for one in self._admin.controllers()]
+
+    async def describe(self, request: pb.DescribeQuorumRequest) -> pb.DescribeQuorumResponse:
+        try:
+            admin = self._check_caller(request.cluster_id)
+            found = await admin.describe(bounded_timeout(request.timeout_ms))
+            if found.leader_id is None or self._active.controller_epoch is None:
+                raise self._active.not_controller()
+        except (ProtocolError, TimeoutError) as error:
+            code, message, _ = self._failure(error)
+            return pb.DescribeQuorumResponse(error_code=code, message=message)
+        return self._respond(found, found.leader_id, admin.voter_software())
+
+    async def add(self, request: pb.AddVoterRequest) -> pb.ChangeVotersResponse:
+        try:
+            admin = self._check_caller(request.cluster_id)
+            node = VoterNode(
+                request.directory_id, _address(request.node.raft), _address(request.node.internal)
+            )
+            _check_voter(request.node.node_id, node)
+            await admin.add_voter(request.node.node_id, node, bounded_timeout(request.timeout_ms))
+        except (ProtocolError, NotLeader, ProposalLost) as error:
+            return self._refused(error)
+        return pb.ChangeVotersResponse()
+
+    async def remove(self, request: pb.RemoveVoterRequest) -> pb.ChangeVotersResponse:
+        try:
+            admin = self._check_caller(request.cluster_id)
+            await admin.remove_voter(
+                request.node_id, request.directory_id or None, bounded_timeout(request.timeout_ms)
+            )
+        except (ProtocolError, NotLeader, ProposalLost) as error:
+            return self._refused(error)
+        if request.node_id not in self._removed:
+            self._removed.append(request.node_id)
+        return pb.ChangeVotersResponse()
+
+    async def unregister(self, request: pb.UnregisterControllerRequest) -> pb.ChangeVotersResponse:
+        """Forget a removed voter. Like Kafka's request, this never changes the set of voters."""
+        node_id = request.node_id
+        try:
+            admin = self._check_caller(request.cluster_id)
+            found = await admin.describe(bounded_timeout(request.timeout_ms))
+            if node_id in found.voter_set:
+                raise ProtocolError(
+                    ErrorCode.INVALID_REQUEST,
+                    f"controller {node_id} is a voter: remove it from the quorum with "
+                    f"'ottla quorum remove-voter {node_id}'",
+                )
+            if node_id not in self._removed:
+                raise ProtocolError(
+                    ErrorCode.CONTROLLER_ID_NOT_REGISTERED,
+                    f"the cluster has no record of a controller {node_id}",
+                )
+        except (ProtocolError, TimeoutError) as error:
+            return self._refused(error)
+        self._removed.remove(node_id)
+        return pb.ChangeVotersResponse()
+
+    def _check_caller(self, cluster_id: str) -> QuorumAdmin:
+        if self._admin is None or self._active.controller_epoch is None:
+            raise self._active.not_controller()
+        if cluster_id != self._cluster_id:
+            raise ProtocolError(
+                ErrorCode.INCONSISTENT_CLUSTER_ID,
+                f"this is a controller of cluster {self._cluster_id}, not {cluster_id}",
+            )
+        return self._admin
+
+    def _refused(self, error: Exception) -> pb.ChangeVotersResponse:
+        code, message, unknown = self._failure(error)
+        return pb.ChangeVotersResponse(error_code=code, message=message, outcome_unknown=unknown)
+
+    def _failure(self, error: Exception) -> tuple[ErrorCode, str, bool]:
+        match error:
+            case ProtocolError():
+                return error.code, error.message or "", False
+            case NotLeader():
+                return ErrorCode.NOT_CONTROLLER, str(error), False
+            case _:
+                return ErrorCode.REQUEST_TIMED_OUT, f"the outcome is unknown: {error}", True
+
+    def _respond(
+        self, found: QuorumDescription, leader_id: int, software: Mapping[int, Software | None]
+    ) -> pb.DescribeQuorumResponse:
+        voters = found.voter_set
+        return pb.DescribeQuorumResponse(
+            leader_id=leader_id,
+            leader_epoch=found.term,
+            high_watermark=found.high_watermark,
+            voters=[_replica(one, software.get(one.node_id)) for one in found.voters],
+            observers=[
+                *(_replica(one) for one in found.observers),
+                *self._brokers(found),
+            ],
+            nodes=[
+                pb.QuorumNode(
+                    node_id=one,
+                    raft=_address_message(voters.voters[one].raft),
+                    internal=_address_message(voters.voters[one].internal),
+                )
+                for one in voters.ids
+            ],
+        )
+
+    def _brokers(self, found: QuorumDescription) -> list[pb.QuorumReplica]:
+        """The brokers that are not voters, with the offset that they have applied. Brokers do not
+        receive entries that change nothing, so a broker with all changes gets the quorum's high
+        watermark."""
+        known = {*found.voter_set.ids, *(one.node_id for one in found.observers)}
+        behind = {session.broker_id for session in self._sessions.behind(self._image.offset)}
+        return [
+            pb.QuorumReplica(
+                node_id=session.broker_id,
+                directory_id=NIL_UUID,
+                log_end_offset=session.applied_offset + 1
+                if session.broker_id in behind
+                else found.high_watermark,
+                silent_ms=0,
+            )
+            for session in sorted(self._sessions.all(), key=lambda one: one.broker_id)
+            if session.broker_id not in known
+        ]
+
+
+def _check_voter(node_id: int, node: VoterNode) -> None:
+    """Raises INVALID_REQUEST for values that no voter can have."""
+    fault = ""
+    if node_id < 0:
+        fault = f"{node_id} is not a node id"
+    elif node.directory_id is None or len(node.directory_id) != 16 or node.directory_id == NIL_UUID:
+        fault = "the directory id of a voter is needed: its node logs it when it starts with --join"
+    elif node.raft is None:
+        fault = "the address of the voter's raft.listener is needed"
+    for host, port in (one for one in (node.raft, node.internal) if one):
+        if len(host.encode()) > HOST_BYTES_MAX or not 1 <= port <= 65535:
+            fault = f"{host[:40]}:{port} is not an address"
+    if fault:
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
+
+
+def bounded_timeout(timeout_ms: int) -> int:
+    """How long a caller may wait, in ms. 0 means the maximum."""
+    return min(timeout_ms or TIMEOUT_MS_MAX, TIMEOUT_MS_MAX)
+
+
+def _replica(one: QuorumReplica, software: Software | None = None) -> pb.QuorumReplica:
+    return pb.QuorumReplica(
+        node_id=one.node_id,
+        directory_id=one.directory_id or NIL_UUID,
+        log_end_offset=one.log_end_offset,
+        silent_ms=one.silent_ms,
+        software=None if software is None else software.message(),
+    )
+
+
+def _address(message: pb.QuorumAddress) -> Address | None:
+    return Address(message.host, message.port) if message.host else None
+
+
+def _address_message(address: Address | None) -> pb.QuorumAddress:
+    host, port = address or ("", 0)
+    return pb.QuorumAddress(host=host, port=port)

@@ -1,0 +1,1 @@
+"""Decides the commands that change the metadata. Start at commands.py."""

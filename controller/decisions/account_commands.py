@@ -1,0 +1,110 @@
+"""Decisions about the groups of principals, and about cutting principals off.
+
+A cut-off blocks a principal until an administrator lifts it. Its time stays after that, so that
+sessions and tokens from before it never become valid again (`ClusterState.admits`).
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from controller.decisions.decision import Decision
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.rules import level_fault
+from controller.metadata.state import Account, ClusterState, DelegationTokenRemoved, Record
+from ottla.core.errors import ErrorCode, ProtocolError
+
+ACCOUNTS_MAX: Final = 100_000
+"""Every node stores all accounts. Groups may fill half of them, so that a cut-off finds room."""
+GROUPS_MAX: Final = 100
+"""Of one principal."""
+GROUP_CHARACTERS_MAX: Final = 255
+PRINCIPAL_CHARACTERS_MAX: Final = 2_048
+"""The subject of a certificate can be much longer than the name of a user."""
+_OWN_CUT_OFF: Final = (
+    "you cannot cut yourself off, since you could not undo it: use another administrator"
+)
+
+
+def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
+    """UNSUPPORTED_VERSION, CLUSTER_AUTHORIZATION_FAILED, POLICY_VIOLATION, INVALID_REQUEST."""
+    if (fault := level_fault(state, 27, "groups of users and cut-offs need")) is not None:
+        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
+    if not state.admits(command.requester):  # two administrators cannot cut each other off
+        raise ProtocolError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "you have been cut off")
+    before = state.account(command.principal)
+    groups = before.groups.union(command.join_groups).difference(command.leave_groups)
+    if len(groups) > GROUPS_MAX:
+        raise ProtocolError(
+            ErrorCode.POLICY_VIOLATION, f"a user can be in at most {GROUPS_MAX} groups"
+        )
+    timestamp_ms = max(before.cut_off_timestamp_ms, command.cut_off_timestamp_ms)
+    account = replace(before, groups=groups, cut_off_timestamp_ms=timestamp_ms)
+    records: list[Record] = []
+    if command.is_blocked:
+        key = state.cut_off_key(command.principal)
+        if command.requester != command.principal and state.cut_off_key(command.requester) == key:
+            raise ProtocolError(ErrorCode.INVALID_REQUEST, _OWN_CUT_OFF)
+        timestamp_ms = max(timestamp_ms, state.cut_off_timestamp_ms(command.principal))
+        timestamp_ms = max(command.timestamp_ms, timestamp_ms + 1)
+        account = replace(account, is_blocked=True, cut_off_timestamp_ms=timestamp_ms)
+        # The requester and the renewers of a token can read its secret, as its owner can.
+        records += [
+            DelegationTokenRemoved(token.token_id)
+            for token in state.delegation_tokens.values()
+            if key in map(state.cut_off_key, token.principals)
+        ]
+    elif command.HasField("is_blocked"):
+        account = replace(account, is_blocked=False)
+        records += [
+            replace(other, is_blocked=False)
+            for other in state.cut_offs_of(command.principal)
+            if other.is_blocked and other.principal != command.principal
+        ]
+    if account == before:
+        return Decision(pb.Result(), records)
+    if command.principal not in state.accounts:
+        records += _room(state, ACCOUNTS_MAX if command.is_blocked else ACCOUNTS_MAX // 2)
+    return Decision(pb.Result(), [*records, account])
+
+
+def _room(state: ClusterState, accounts_max: int) -> list[Record]:
+    """At the limit, the record that forgets the oldest cut-off that was lifted."""
+    if len(state.accounts) < accounts_max:
+        return []
+    lifted = [one for one in state.accounts.values() if not (one.is_blocked or one.groups)]
+    if not lifted:
+        raise ProtocolError(
+            ErrorCode.POLICY_VIOLATION,
+            f"{accounts_max} users have groups or are cut off, which is the limit",
+        )
+    return [Account(min(lifted, key=lambda one: one.cut_off_timestamp_ms).principal)]
+
+
+def check_change(command: pb.AlterAccount) -> None:
+    """Raises INVALID_REQUEST for a change that is wrong in every cluster."""
+    if (fault := _fault(command)) is not None:
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
+
+
+def _fault(command: pb.AlterAccount) -> str | None:
+    kind, _, name = command.principal.partition(":")
+    if kind != "User" or not 1 <= len(name) <= PRINCIPAL_CHARACTERS_MAX:
+        return f"a user is User:NAME, with 1 to {PRINCIPAL_CHARACTERS_MAX} characters in the name"
+    if name == "*":
+        return "* does not stand for all users here: name one user"
+    if command.is_blocked and name == "ANONYMOUS":
+        return "ANONYMOUS is every client that does not log in: require a login on its listener"
+    if command.is_blocked and command.principal == command.requester:
+        return _OWN_CUT_OFF
+    if max(len(command.join_groups), len(command.leave_groups)) > GROUPS_MAX:
+        return f"a change names at most {GROUPS_MAX} groups"
+    for group in (*command.join_groups, *command.leave_groups):
+        is_plain = group.isprintable() and group == group.strip() and group != "*"
+        if not (is_plain and 1 <= len(group) <= GROUP_CHARACTERS_MAX):
+            return (
+                f"{group[:GROUP_CHARACTERS_MAX]!r} cannot name a group: use 1 to "
+                f"{GROUP_CHARACTERS_MAX} printable characters without spaces at the ends, and not *"
+            )
+    return None

@@ -1,0 +1,137 @@
+"""Decisions about access control entries, as in Kafka's AclControlManager."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from controller.decisions.decision import Decision
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import acl_filter_from_message, acl_from_message, acl_message
+from controller.metadata.rules import check_access_level, level_fault
+from controller.metadata.state import AclAdded, AclRemoved, ClusterState, Record
+from ottla.core.acls import (
+    CLUSTER_NAME,
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
+from ottla.core.authorization import host_fault
+from ottla.core.errors import ErrorCode, ProtocolError
+
+ACLS_MAX: Final = 100_000
+"""Limit for the entries of a cluster. Every controller and every broker stores all of them."""
+TEXT_CHARACTERS_MAX: Final = 2_000
+"""Limit for the name, the principal and the host of an entry together."""
+REMOVED_MAX: Final = 10_000
+"""Limit for the entries that the filters of one command select together, as in Kafka."""
+
+
+def create_acls(state: ClusterState, command: pb.CreateAcls) -> Decision:
+    """Add entries, with a result for each. An entry that exists already is a success.
+
+    Codes of an entry: INVALID_REQUEST, POLICY_VIOLATION, UNSUPPORTED_VERSION. Of the command:
+    UNSUPPORTED_VERSION.
+    """
+    check_access_level(state)
+    result = pb.Result()
+    added: dict[Acl, None] = {}
+    for message in command.acls:
+        response = result.items.add()
+        try:
+            acl = _checked(message)
+            if acl.resource is ResourceType.SUBJECT and (
+                fault := level_fault(state, 27, "entries for subjects need")
+            ):
+                raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
+            if acl in state.acls or acl in added:
+                continue
+            if len(state.acls) + len(added) >= ACLS_MAX:
+                raise ProtocolError(
+                    ErrorCode.POLICY_VIOLATION,
+                    f"the cluster has {ACLS_MAX} access control entries, which is the limit",
+                )
+            added[acl] = None
+        except ProtocolError as error:
+            response.error_code, response.message = error.code, error.message or ""
+    return Decision(result, [AclAdded(acl) for acl in added])
+
+
+def delete_acls(state: ClusterState, command: pb.DeleteAcls) -> Decision:
+    """Remove the entries that the filters select, with a result for each filter.
+
+    Codes of a filter: INVALID_REQUEST. Of the command: UNSUPPORTED_VERSION, or INVALID_REQUEST if
+    the filters select more than REMOVED_MAX entries. The command then removes nothing.
+    """
+    check_access_level(state)
+    result = pb.Result()
+    count = 0
+    removed: dict[Acl, None] = {}
+    for message in command.filters:
+        response = result.items.add()
+        try:
+            wanted = acl_filter_from_message(message)
+        except ValueError:
+            response.error_code = ErrorCode.INVALID_REQUEST
+            response.message = "the filter has an unknown type, operation or permission"
+            continue
+        found = _selected(state, wanted)
+        count += len(found)
+        if count > REMOVED_MAX:
+            raise _refusal(
+                f"the filters select more than {REMOVED_MAX} access control entries: remove them "
+                "in several requests"
+            )
+        response.acls.extend(acl_message(acl) for acl in found)
+        removed.update(dict.fromkeys(found))
+    records: list[Record] = [AclRemoved(acl) for acl in removed]
+    return Decision(result, records)
+
+
+def _selected(state: ClusterState, wanted: AclFilter) -> list[Acl]:
+    """The entries that the filter selects. If it names all of an entry, no other is compared.
+
+    Only a filter for subjects selects their entries: Kafka's tools must not remove what they cannot
+    show.
+    """
+    only = wanted.only_match()
+    if only is not None:
+        return [only] if only in state.acls else []
+    hidden = None if wanted.resource is ResourceType.SUBJECT else ResourceType.SUBJECT
+    return [acl for acl in state.acls if acl.resource is not hidden and wanted.matches(acl)]
+
+
+def _checked(message: pb.Acl) -> Acl:
+    """INVALID_REQUEST for an entry that cannot exist."""
+    try:
+        acl = acl_from_message(message)
+    except ValueError:
+        raise _refusal("the entry has an unknown type, operation or permission") from None
+    if acl.pattern not in (PatternType.LITERAL, PatternType.PREFIXED):
+        raise _refusal(f"an entry cannot have the pattern type {acl.pattern.name}")
+    if ResourceType.ANY is acl.resource:
+        raise _refusal("an entry cannot have the resource type ANY")
+    if Operation.ANY is acl.operation:
+        raise _refusal("an entry cannot have the operation ANY")
+    if AclPermission.ANY is acl.permission:
+        raise _refusal("an entry cannot have the permission ANY")
+    if not acl.name:
+        raise _refusal("an entry needs the name of a resource")
+    if acl.resource is ResourceType.CLUSTER and acl.name != CLUSTER_NAME:
+        raise _refusal(f"the only resource of type CLUSTER is '{CLUSTER_NAME}'")
+    if (length := len(acl.name) + len(acl.principal) + len(acl.host)) > TEXT_CHARACTERS_MAX:
+        raise _refusal(
+            f"the name, the principal and the host have {length} characters together; at most "
+            f"{TEXT_CHARACTERS_MAX} are allowed"
+        )
+    if (fault := host_fault(acl.host)) is not None:
+        raise _refusal(fault)
+    if not all(acl.principal.partition(":")):
+        raise _refusal(f"'{acl.principal[:80]}' is no principal; write it as User:name")
+    return acl
+
+
+def _refusal(why: str) -> ProtocolError:
+    return ProtocolError(ErrorCode.INVALID_REQUEST, why)

@@ -1,0 +1,212 @@
+"""Decisions about the archive. They need level 27, and raise UNSUPPORTED_VERSION below it.
+
+The metadata has only what the archive cannot decide by itself:
+
+    the head      which manifest is committed. No store has to compare and set
+    floors        what DeleteRecords has deleted of tiered partitions. They only rise
+    restores      (none) ──restore──▶ seeding ──finish──▶ finished ──release──▶ (none)
+
+A deleted topic keeps its floors and its restore for as long as it can be undeleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from controller.decisions.decision import Decision
+from controller.decisions.deletion_commands import delete_topics
+from controller.decisions.topic_commands import create_topics
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.rules import level_fault
+from controller.metadata.state import (
+    ArchiveFloor,
+    ArchiveHead,
+    ClusterState,
+    PartitionsChanged,
+    ProducerIdsAllocated,
+    Record,
+    Restore,
+    RestoreReleased,
+)
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid
+
+KEY_BYTES_MAX: Final = 1024
+"""The limit of S3, GCS and Azure."""
+LEADER_EPOCH_MAX: Final = 1 << 30
+PRODUCER_ID_MAX: Final = 1 << 62
+"""Both are exclusive. Half of each range stays free for the restored cluster."""
+
+
+def check_level(state: ClusterState) -> None:
+    if (fault := level_fault(state, 27, "an archive needs")) is not None:
+        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
+
+
+def commit_manifest(state: ClusterState, command: pb.CommitManifest) -> Decision:
+    """INVALID_UPDATE_VERSION unless the manifest follows the head, or is the head."""
+    check_level(state)
+    head = ArchiveHead(command.head.generation, _checked_key(command.head.manifest_key))
+    if head == state.archive_head:
+        return Decision(pb.Result())
+    generation = 0 if state.archive_head is None else state.archive_head.generation
+    if not generation == command.previous_generation < head.generation:
+        raise ProtocolError(
+            ErrorCode.INVALID_UPDATE_VERSION,
+            f"manifest {head.generation} follows {command.previous_generation}, but manifest "
+            f"{generation} is committed",
+        )
+    return Decision(pb.Result(), [head])
+
+
+def raise_floors(state: ClusterState, command: pb.RaiseArchiveFloors) -> Decision:
+    """A floor that is not higher changes nothing. Neither does one of a purged topic."""
+    check_level(state)
+    raised: dict[tuple[Uuid, int], int] = {}
+    for floor in command.floors:
+        key = (floor.topic_id, floor.index)
+        topic = state.topics.get(floor.topic_id)
+        partitions = topic.partitions if topic else state.deleted_partitions.get(floor.topic_id, ())
+        is_higher = floor.offset > raised.get(key, state.archive_floors.get(key, 0))
+        if is_higher and 0 <= floor.index < len(partitions):
+            raised[key] = floor.offset
+    return Decision(pb.Result(), [ArchiveFloor(*key, offset) for key, offset in raised.items()])
+
+
+def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
+    """Create all topics with their restores, or none. A repeated command changes nothing.
+
+    The codes are those of a topic in `create_topics`, and in `delete_topics`.
+    """
+    check_level(state)
+    if len(command.sources) != len(command.creation.topics):
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, "each restored topic needs one source")
+    _check_below("next producer id", command.next_producer_id, PRODUCER_ID_MAX)
+    records = _replaced_internal_topics(state, command)
+    if records:
+        state = state.copy()
+        for record in records:
+            state.replay(record)
+    records += _new_restores(state, command)
+    wanted = pb.CreateTopics()
+    wanted.CopyFrom(command.creation)
+    wanted.validate_only = False  # so that a validation, too, accepts the topics of a repetition
+    creation = create_topics(state, wanted)
+    _check_all(creation.result)
+    if command.creation.validate_only:
+        return Decision(creation.result)
+    if command.next_producer_id > state.next_producer_id:
+        records.append(ProducerIdsAllocated(command.next_producer_id))
+    leader_epochs = {
+        topic.topic_id: source.leader_epoch
+        for topic, source in zip(command.creation.topics, command.sources, strict=True)
+    }
+    for record in creation.records:
+        if isinstance(record, PartitionsChanged):
+            epoch = leader_epochs[record.topic_id]
+            partitions = tuple(replace(one, leader_epoch=epoch) for one in record.partitions)
+            records.append(PartitionsChanged(record.topic_id, partitions))
+        else:
+            records.append(record)
+    return Decision(creation.result, records)
+
+
+def _replaced_internal_topics(state: ClusterState, command: pb.RestoreTopics) -> list[Record]:
+    """Any client that looks for a coordinator creates an internal topic, also in an empty cluster.
+    The restore of a whole cluster, which keeps topic ids, deletes it. It can be undeleted."""
+    deletion = pb.DeleteTopics(
+        timestamp_ms=command.deletion.timestamp_ms, undelete_ms=command.deletion.undelete_ms
+    )
+    for topic, source in zip(command.creation.topics, command.sources, strict=True):
+        known = state.topic_named(topic.name)
+        if known is None or not known.internal or known.topic_id in state.restores:
+            continue
+        if known.topic_id != topic.topic_id == source.source_topic_id:
+            deletion.topics.add(topic_id=known.topic_id)
+    if not deletion.topics:
+        return []
+    decision = delete_topics(state, deletion)
+    _check_all(decision.result)
+    return decision.records
+
+
+def _check_all(result: pb.Result) -> None:
+    for topic in result.topics:
+        if topic.error_code:
+            raise ProtocolError(
+                ErrorCode(topic.error_code), f"cannot restore '{topic.name}': {topic.message}"
+            )
+
+
+def _new_restores(state: ClusterState, command: pb.RestoreTopics) -> Iterator[Restore]:
+    for topic, source in zip(command.creation.topics, command.sources, strict=True):
+        _check_below("first leader epoch", source.leader_epoch, LEADER_EPOCH_MAX)
+        key = _checked_key(source.manifest_key)
+        restore = Restore(topic.topic_id, key, source.source_topic_id, source.is_download)
+        known = state.topics.get(topic.topic_id) or state.deleted_topics.get(topic.topic_id)
+        if known is None:
+            yield restore
+        elif topic.topic_id not in state.topics:
+            raise ProtocolError(
+                ErrorCode.TOPIC_ALREADY_EXISTS,
+                f"cannot restore '{topic.name}': the deleted topic '{known.name}' has its id; "
+                "restore it alone, or into a new cluster",
+            )
+        elif state.restores.get(topic.topic_id) not in (restore, _finished(restore)):
+            raise ProtocolError(
+                ErrorCode.TOPIC_ALREADY_EXISTS,
+                f"cannot restore '{topic.name}': topic '{known.name}' already exists",
+            )
+
+
+def finish_restores(state: ClusterState, command: pb.RestoredTopics) -> Decision:
+    """A topic without a restore is no error: it may be purged or released."""
+    check_level(state)
+    restores = _restores(state, command)
+    return Decision(pb.Result(), [_finished(one) for one in restores if not one.is_finished])
+
+
+def release_restores(state: ClusterState, command: pb.RestoredTopics) -> Decision:
+    """INVALID_REQUEST if a restore is not finished: its replicas would begin without records."""
+    check_level(state)
+    restores = _restores(state, command)
+    for restore in restores:
+        if not restore.is_finished:
+            topic = state.topics.get(restore.topic_id) or state.deleted_topics[restore.topic_id]
+            raise not_finished(topic.name)
+    return Decision(pb.Result(), [RestoreReleased(restore.topic_id) for restore in restores])
+
+
+def not_finished(name: str) -> ProtocolError:
+    return ProtocolError(
+        ErrorCode.INVALID_REQUEST,
+        f"the restore of '{name}' is not finished: wait until 'ottla backup status' shows that it "
+        "is",
+    )
+
+
+def _restores(state: ClusterState, command: pb.RestoredTopics) -> list[Restore]:
+    topic_ids = dict.fromkeys(command.topic_ids)
+    return [state.restores[topic_id] for topic_id in topic_ids if topic_id in state.restores]
+
+
+def _finished(restore: Restore) -> Restore:
+    return replace(restore, is_finished=True)
+
+
+def _checked_key(key: str) -> str:
+    if not 0 < len(key.encode()) <= KEY_BYTES_MAX:
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST, f"the key of a manifest has 1 to {KEY_BYTES_MAX} bytes"
+        )
+    return key
+
+
+def _check_below(name: str, value: int, limit: int) -> None:
+    if not 0 <= value < limit:
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST,
+            f"the {name} of a restore is {value}, and must be from 0 to {limit - 1}",
+        )

@@ -1,0 +1,318 @@
+"""Decisions about brokers (registration, fencing, shutdown, producer ids) and the active
+controller."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from controller.callers import NODE_NAMES_FEATURE
+from controller.decisions.config_commands import elections_by
+from controller.decisions.decision import Decision, Position, partition_changes, registered
+from controller.decisions.deletion_commands import note_lost_data
+from controller.decisions.removal_commands import may_have_only_copy
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import endpoints_from_messages, scram_credential_from_message
+from controller.metadata.rules import LEVEL_FIRST, RULES_FEATURE, rules_of
+from controller.metadata.state import (
+    BROKER,
+    BrokerRegistration,
+    BrokerUnregistered,
+    ClusterCreated,
+    ClusterState,
+    ControllerInOffice,
+    FeatureChanged,
+    PartitionMetadata,
+    ProducerIdsAllocated,
+    Record,
+    ScramCredentialChanged,
+)
+from controller.partitions.demotion import with_drained
+from controller.partitions.elections import (
+    NOBODY,
+    ElectionRules,
+    Electorate,
+    Unable,
+    elect,
+    one_step_on,
+)
+from controller.partitions.missing_directories import (
+    LOSSLESS_STOPS,
+    marked_epoch,
+    returns_whole,
+    with_directories,
+)
+from ottla.core.broker_configs import DRAINED
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.problems import named
+from ottla.core.scram import ScramMechanism
+
+PRODUCER_ID_BLOCK: Final = 1000
+
+
+def take_office(state: ClusterState, position: Position, command: pb.TakeOffice) -> Decision:
+    """Make a controller the active one. Its epoch is the term in which it was elected. The first
+    active controller also creates the cluster, with the level and the users of its command.
+
+    INCONSISTENT_CLUSTER_ID; STALE_CONTROLLER_EPOCH if a newer controller is active already.
+    """
+    controller_epoch = position.controller_epoch
+    if state.cluster_id and command.cluster_id != state.cluster_id:
+        raise ProtocolError(
+            ErrorCode.INCONSISTENT_CLUSTER_ID,
+            f"this metadata belongs to cluster {state.cluster_id}, not {command.cluster_id}: "
+            "correct cluster.id, or metadata.log.dir",
+        )
+    if controller_epoch == state.controller_epoch and command.controller_id == state.controller_id:
+        return Decision(pb.Result())  # the command was repeated
+    if controller_epoch <= state.controller_epoch:
+        raise ProtocolError(
+            ErrorCode.STALE_CONTROLLER_EPOCH,
+            f"controller {state.controller_id} is in office with epoch {state.controller_epoch}",
+        )
+    records: list[Record] = []
+    if not state.cluster_id:
+        records.append(ClusterCreated(command.cluster_id))
+        if command.level_of_new_cluster > LEVEL_FIRST:
+            records.append(FeatureChanged(RULES_FEATURE, command.level_of_new_cluster))
+            if command.level_of_new_cluster >= 27:
+                records.append(FeatureChanged(NODE_NAMES_FEATURE, 1))
+            records += [
+                ScramCredentialChanged(
+                    one.user, ScramMechanism(one.mechanism), scram_credential_from_message(one)
+                )
+                for one in command.first_credentials
+            ]
+    active = ControllerInOffice(
+        command.controller_id,
+        controller_epoch,
+        max(1, command.default_min_insync_replicas),
+        command.default_unclean_leader_election,
+    )
+    records.append(active)
+    # Replicas that are eligible because the high watermark stood still lose this eligibility if the
+    # new defaults let it advance again.
+    records += elections_by(state, defaults=active.election_defaults())
+    return Decision(pb.Result(), records)
+
+
+def register_broker(
+    state: ClusterState, position: Position, command: pb.RegisterBroker
+) -> Decision:
+    """Register a new incarnation of a broker (SAFETY.md, rules 1, 2 and 21).
+
+    The new incarnation is fenced until it has caught up. The same command ends the previous
+    incarnation: it leaves every ISR, and each partition that it led gets another leader or none.
+    These partitions get a new leader epoch, even if this broker leads them again. If the broker may
+    have lost data, it is no longer eligible either. A repeated command of the same incarnation
+    changes nothing.
+    """
+    _check_registration(state, command)
+    before = state.brokers.get(command.broker_id)
+    if before is not None and before.incarnation_id == command.incarnation_id:
+        return Decision(pb.Result(broker_epoch=before.broker_epoch))
+    notes_directories = rules_of(state) >= 27
+    broker = BrokerRegistration(
+        command.broker_id,
+        position.index,
+        command.incarnation_id,
+        endpoints_from_messages(command.endpoints),
+        command.internal_host,
+        command.internal_port,
+        command.rack if command.HasField("rack") else None,
+        fenced=True,
+        in_controlled_shutdown=False,
+        directory_ids=tuple(d.directory_id for d in command.directories),
+        marked_epoch=marked_epoch(command.directories) if notes_directories else 0,
+        awaits_fill=before.awaits_fill if before else rules_of(state) >= 28 and bool(state.topics),
+    )
+    lost_data = frozenset({broker.broker_id}) if _may_have_lost(before, command) else NOBODY
+    electorate = Electorate.of(state, broker)
+
+    def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
+        # What the previous incarnation reported about its replicas may be wrong for this one.
+        unable = Unable.of(partition).without(broker.broker_id)
+        noted = partition
+        if notes_directories:
+            noted = with_directories(partition, broker.broker_id, before, command.directories)
+        after = elect(noted, electorate, rules, lost_data=lost_data, unable=unable)
+        if returns_whole(partition, broker.broker_id, command.directories):
+            after = _eligible_again(after, broker.broker_id)
+        return partition if after is partition else one_step_on(partition, after)
+
+    records: list[Record] = [broker]
+    records += partition_changes(state, lambda p: broker.broker_id in p.replicas, change)
+    records += note_lost_data(state, lost_data)
+    return Decision(pb.Result(broker_epoch=position.index), records)
+
+
+def _eligible_again(partition: PartitionMetadata, broker_id: int) -> PartitionMetadata:
+    if broker_id not in partition.last_known_elr:
+        return partition  # the same command has elected a leader without this replica
+    return replace(
+        partition,
+        elr=tuple(r for r in partition.replicas if r == broker_id or r in partition.elr),
+        last_known_elr=tuple(r for r in partition.last_known_elr if r != broker_id),
+        log_ends=(),
+    )
+
+
+def _may_have_lost(before: BrokerRegistration | None, command: pb.RegisterBroker) -> bool:
+    """Whether the broker may have lost data in one of its log directories.
+
+    This is so if the last stop of a directory was neither clean nor a mere process crash, or if a
+    directory is missing. It is also so if an incarnation before the previous one wrote the mark of
+    a directory: the disk was restored to an older state (KIP-966 compares the epochs for the same
+    reason). A process that ended between its registration and its first mark looks the same, which
+    costs an election at most.
+    """
+    if any(directory.stop_state not in LOSSLESS_STOPS for directory in command.directories):
+        return True
+    if before is None:
+        return False
+    if any(
+        directory.HasField("broker_epoch") and directory.broker_epoch != before.broker_epoch
+        for directory in command.directories
+    ):
+        return True
+    # Nobody knows what a missing directory contained.
+    there = {directory.directory_id for directory in command.directories}
+    return not there.issuperset(before.directory_ids)
+
+
+def _check_registration(state: ClusterState, command: pb.RegisterBroker) -> None:
+    if command.cluster_id != state.cluster_id:
+        raise ProtocolError(
+            ErrorCode.INCONSISTENT_CLUSTER_ID,
+            f"broker {command.broker_id} belongs to cluster {command.cluster_id}, this is "
+            f"{state.cluster_id}: correct cluster.id or controller.quorum.bootstrap.servers",
+        )
+    if command.broker_id < 0 or len(command.incarnation_id) != 16 or not command.directories:
+        raise ProtocolError(
+            ErrorCode.INVALID_REGISTRATION,
+            "a registration needs an id of at least 0, an incarnation and a log directory",
+        )
+    directory_ids = {directory.directory_id for directory in command.directories}
+    for other in state.brokers.values():
+        if other.broker_id != command.broker_id and not directory_ids.isdisjoint(
+            other.directory_ids
+        ):
+            raise ProtocolError(
+                ErrorCode.INVALID_REGISTRATION,
+                f"a log directory of broker {command.broker_id} is a copy of one of broker "
+                f"{other.broker_id}: give each broker folders of its own in log.dirs",
+            )
+
+
+def fence_broker(state: ClusterState, command: pb.FenceBroker) -> Decision:
+    """Fence a broker that is dead or cut off: it leaves every ISR and leads nothing."""
+    broker = registered(state, command.broker_id, command.broker_epoch)
+    if broker.fenced:
+        return Decision(pb.Result())
+    return _out(state, replace(broker, fenced=True))
+
+
+def shut_down_broker(state: ClusterState, command: pb.ShutDownBroker) -> Decision:
+    """Let other brokers take over from a broker that is about to stop."""
+    broker = registered(state, command.broker_id, command.broker_epoch)
+    if broker.in_controlled_shutdown:
+        return Decision(pb.Result())
+    return _out(state, replace(broker, in_controlled_shutdown=True))
+
+
+def unregister_broker(state: ClusterState, command: pb.UnregisterBroker) -> Decision:
+    """Remove a broker that will not return. If it does return, it registers as a new broker.
+
+    It becomes a last-known member where it was in sync or eligible. If a partition has no such
+    replica left, it still waits for the logs of all last-known members, this one included
+    (SAFETY.md, rule 2).
+    BROKER_ID_NOT_REGISTERED; INVALID_REQUEST if the broker is alive (Kafka removes it all the
+    same), or from level 29 on if it may have the only copy of committed records (rule 50).
+    """
+    check_unregistration(state, command.broker_id)
+    broker = state.brokers[command.broker_id]
+    electorate = Electorate.of(state)
+
+    def change(partition: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:
+        noted = partition
+        if rules_of(state) >= 27:  # a later broker with this id may have an empty disk
+            noted = with_directories(partition, command.broker_id, broker, ())
+        after = elect(noted, electorate, rules, lost_data=frozenset({command.broker_id}))
+        return partition if after is partition else one_step_on(partition, after)
+
+    records = partition_changes(state, lambda p: command.broker_id in p.replicas, change)
+    records += note_lost_data(state, frozenset({command.broker_id}))
+    if DRAINED.name in state.configs.get((BROKER, str(command.broker_id)), {}):
+        records.append(with_drained(state, command.broker_id, is_drained=False))  # the id is free
+    return Decision(pb.Result(), [*records, BrokerUnregistered(command.broker_id)])
+
+
+def check_unregistration(state: ClusterState, broker_id: int) -> None:
+    """Raise the errors of `unregister_broker`."""
+    broker = state.brokers.get(broker_id)
+    if broker is None:
+        raise ProtocolError(
+            ErrorCode.BROKER_ID_NOT_REGISTERED, f"broker {broker_id} is not registered"
+        )
+    if not broker.fenced:
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST,
+            f"broker {broker_id} is alive: stop it first, then unregister it",
+        )
+    needed = [one for one in state.partitions() if may_have_only_copy(one, broker_id)]
+    if needed and rules_of(state) >= 29:
+        names = named("partition", sorted(map(state.partition_name, needed)))
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST,
+            f"broker {broker_id} may have the only copy of records of {names}: keep its disks, "
+            f"and run 'ottla broker remove {broker_id}', which reports what they need",
+        )
+
+
+def _out(state: ClusterState, broker: BrokerRegistration) -> Decision:
+    """The decision that removes an inactive broker from every ISR and from its leaderships."""
+    electorate = Electorate.of(state, broker)
+    broker_id = broker.broker_id
+    records: list[Record] = [broker]
+    records += partition_changes(
+        state,
+        lambda p: broker_id in p.isr,
+        lambda partition, rules: elect(partition, electorate, rules),
+    )
+    return Decision(pb.Result(), records)
+
+
+def unfence_broker(state: ClusterState, command: pb.UnfenceBroker) -> Decision:
+    """Unfence a broker that has caught up with the metadata. It may lead partitions without a
+    leader.
+
+    INVALID_REQUEST if the broker is shutting down.
+    """
+    broker = registered(state, command.broker_id, command.broker_epoch)
+    if not broker.fenced:
+        return Decision(pb.Result())
+    if broker.in_controlled_shutdown:
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST, f"broker {broker.broker_id} is shutting down"
+        )
+    live = replace(broker, fenced=False)
+    if rules_of(state) >= 27:  # a broker marks its directories before it is ready
+        live = replace(live, marked_epoch=broker.broker_epoch)
+    electorate = Electorate.of(state, live)
+    records: list[Record] = [live]
+    records += partition_changes(
+        state,
+        lambda p: p.leader_id is None and live.broker_id in p.replicas,
+        lambda partition, rules: elect(partition, electorate, rules),
+    )
+    return Decision(pb.Result(), records)
+
+
+def allocate_producer_ids(state: ClusterState, command: pb.AllocateProducerIds) -> Decision:
+    """Allocate the next block of producer ids. An unused block is lost, which does no harm."""
+    registered(state, command.broker_id, command.broker_epoch)
+    first = state.next_producer_id
+    return Decision(
+        pb.Result(first_producer_id=first, producer_id_count=PRODUCER_ID_BLOCK),
+        [ProducerIdsAllocated(first + PRODUCER_ID_BLOCK)],
+    )

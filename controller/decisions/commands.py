@@ -1,0 +1,241 @@
+"""The table of commands, and the function that decides one. Pure.
+
+A command is a field of `Command` in proto/metadata.proto; the row has the name of that field. It
+defines who may send the command, which function decides it, its size limits (bounds.py), and what
+the active controller adds to it (additions.py). docs/internals/contributing.md describes how to add
+one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from enum import Enum
+from typing import Any, Final, Generic, TypeVar
+
+from controller.decisions import (
+    account_commands,
+    acl_commands,
+    archive_commands,
+    broker_commands,
+    config_commands,
+    deletion_commands,
+    election_commands,
+    features,
+    goal_commands,
+    mirror_commands,
+    partition_commands,
+    quota_commands,
+    reassignment_commands,
+    removal_commands,
+    token_commands,
+    topic_commands,
+    user_commands,
+)
+from controller.decisions.additions import (
+    Proposer,
+    add_to_account,
+    add_to_deletions,
+    add_to_features,
+    add_to_mirror_change,
+    add_to_mirrored_topics,
+    add_to_new_partitions,
+    add_to_new_topics,
+    add_to_restored_topics,
+    add_token_times,
+)
+from controller.decisions.bounds import (
+    at_most,
+    check_configs,
+    check_new_topics,
+    check_quotas,
+    check_registration,
+    check_restored_topics,
+    check_token,
+)
+from controller.decisions.decision import Decision, Position, refused
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.state import ClusterState
+from ottla.core.errors import ErrorCode, ProtocolError
+
+Message = TypeVar("Message")
+
+
+class Sender(Enum):
+    """Who may send a command."""
+
+    BROKER = "any broker, through the service Control"
+    CONTROLLER = "the active controller alone"
+
+
+@dataclass(frozen=True, slots=True)
+class CommandKind(Generic[Message]):
+    """One row. `Message` is the type of the command's field."""
+
+    sender: Sender
+    decide: Callable[..., Decision]
+    """(state, message) → decision, or (state, position, message) if `by_position`."""
+    check_bounds: Callable[[Message], None] | None = None
+    """Raises ProtocolError for a message that exceeds a limit."""
+    add: Callable[[Message, Proposer], None] | None = None
+    """Adds what only the active controller knows."""
+    by_position: bool = False
+    """Whether the decision depends on the command's position in the metadata log."""
+
+
+BROKER, CONTROLLER = Sender.BROKER, Sender.CONTROLLER
+COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
+    # the active controller and the brokers
+    "take_office": CommandKind(CONTROLLER, broker_commands.take_office, by_position=True),
+    "register_broker": CommandKind(
+        BROKER, broker_commands.register_broker, check_registration, by_position=True
+    ),
+    "fence_broker": CommandKind(CONTROLLER, broker_commands.fence_broker),
+    "unfence_broker": CommandKind(CONTROLLER, broker_commands.unfence_broker),
+    "shut_down_broker": CommandKind(BROKER, broker_commands.shut_down_broker),
+    "unregister_broker": CommandKind(BROKER, broker_commands.unregister_broker),
+    "allocate_producer_ids": CommandKind(BROKER, broker_commands.allocate_producer_ids),
+    # replicas and leaders of partitions
+    "alter_partitions": CommandKind(BROKER, partition_commands.alter_partitions),
+    "report_log_ends": CommandKind(BROKER, partition_commands.report_log_ends),
+    "report_replicas": CommandKind(BROKER, partition_commands.report_replicas),
+    "elect_preferred_leaders": CommandKind(BROKER, election_commands.elect_preferred_leaders),
+    "elect_leaders": CommandKind(BROKER, election_commands.elect_leaders, at_most("partitions")),
+    "reassign_partitions": CommandKind(
+        BROKER, reassignment_commands.reassign_partitions, at_most("partitions")
+    ),
+    "pursue_goals": CommandKind(CONTROLLER, goal_commands.pursue_goals),
+    "release_replicas": CommandKind(
+        BROKER, removal_commands.release_replicas, at_most("partitions")
+    ),
+    "give_up_replicas": CommandKind(
+        CONTROLLER, removal_commands.give_up_replicas, at_most("partitions")
+    ),
+    # what users create and configure
+    "create_topics": CommandKind(
+        BROKER, topic_commands.create_topics, check_new_topics, add_to_new_topics
+    ),
+    "delete_topics": CommandKind(
+        BROKER, deletion_commands.delete_topics, at_most("topics"), add_to_deletions
+    ),
+    "note_missed_markers": CommandKind(
+        BROKER, deletion_commands.note_missed_markers, at_most("markers")
+    ),
+    "undelete_topic": CommandKind(BROKER, deletion_commands.undelete_topic),
+    "purge_expired_topics": CommandKind(CONTROLLER, deletion_commands.purge_expired_topics),
+    "create_partitions": CommandKind(
+        BROKER, topic_commands.create_partitions, at_most("topics"), add_to_new_partitions
+    ),
+    "alter_configs": CommandKind(BROKER, config_commands.alter_configs, check_configs),
+    "alter_quotas": CommandKind(BROKER, quota_commands.alter_quotas, check_quotas),
+    "alter_scram_credentials": CommandKind(
+        BROKER,
+        user_commands.alter_scram_credentials,
+        user_commands.check_alteration,
+    ),
+    "alter_account": CommandKind(
+        BROKER, account_commands.alter_account, account_commands.check_change, add_to_account
+    ),
+    "create_acls": CommandKind(
+        BROKER, acl_commands.create_acls, at_most("acls", "access control entries")
+    ),
+    "delete_acls": CommandKind(BROKER, acl_commands.delete_acls, at_most("filters")),
+    "create_delegation_token": CommandKind(
+        BROKER, token_commands.create_delegation_token, check_token, add_token_times
+    ),
+    "renew_delegation_token": CommandKind(
+        BROKER, token_commands.renew_delegation_token, add=add_token_times
+    ),
+    "expire_delegation_token": CommandKind(
+        BROKER, token_commands.expire_delegation_token, add=add_token_times
+    ),
+    "remove_expired_tokens": CommandKind(CONTROLLER, token_commands.remove_expired_tokens),
+    "update_features": CommandKind(
+        BROKER, features.update_features, at_most("updates", "features"), add_to_features
+    ),
+    # the archive
+    "commit_manifest": CommandKind(BROKER, archive_commands.commit_manifest),
+    "raise_archive_floors": CommandKind(BROKER, archive_commands.raise_floors, at_most("floors")),
+    "restore_topics": CommandKind(
+        BROKER, archive_commands.restore_topics, check_restored_topics, add_to_restored_topics
+    ),
+    "finish_restores": CommandKind(
+        BROKER, archive_commands.finish_restores, at_most("topic_ids", "topics")
+    ),
+    "release_restores": CommandKind(
+        BROKER, archive_commands.release_restores, at_most("topic_ids", "topics")
+    ),
+    # mirrors
+    "change_mirror": CommandKind(
+        BROKER,
+        mirror_commands.change_mirror,
+        mirror_commands.check_change,
+        add_to_mirror_change,
+        by_position=True,
+    ),
+    "delete_mirror_link": CommandKind(BROKER, mirror_commands.delete_link),
+    "create_mirrored_topics": CommandKind(
+        BROKER,
+        mirror_commands.create_mirrored_topics,
+        mirror_commands.check_creation,
+        add_to_mirrored_topics,
+        by_position=True,
+    ),
+    "follow_topics": CommandKind(
+        BROKER, mirror_commands.follow_topics, mirror_commands.check_followed, add_to_new_partitions
+    ),
+}
+
+
+def check_bounds(command: pb.Command) -> None:
+    """Raises ProtocolError with the codes of the table in bounds.py."""
+    kind = command.WhichOneof("kind")
+    if kind is not None and (check := COMMANDS[kind].check_bounds) is not None:
+        check(getattr(command, kind))
+
+
+def add_to_command(command: pb.Command, proposer: Proposer) -> None:
+    """Complete a command that the active controller is about to propose."""
+    kind = command.WhichOneof("kind")
+    if kind is not None and (add := COMMANDS[kind].add) is not None:
+        add(getattr(command, kind), proposer)
+
+
+# Decides one command. Pure, and the same on every controller.
+#
+# Validation is part of the decision, because only the metadata log orders two concurrent requests.
+# `index` is the position of the command in that log. A rejected command gives an error result and
+# no exception.
+
+
+def decide(state: ClusterState, index: int, command: pb.Command) -> Decision:
+    """The result of `command`, and the records that carry it out."""
+    try:
+        return _decide(state, index, command)
+    except ProtocolError as error:
+        return Decision(refused(error))
+
+
+def apply(state: ClusterState, index: int, command: pb.Command) -> Decision:
+    """Decide `command` and apply its records to `state`."""
+    decision = decide(state, index, command)
+    for record in decision.records:
+        state.replay(record)
+    return decision
+
+
+def _decide(state: ClusterState, index: int, command: pb.Command) -> Decision:
+    kind = command.WhichOneof("kind")
+    # A controller becomes active with the new epoch that this command begins.
+    if kind != "take_office" and command.controller_epoch != state.controller_epoch:
+        raise ProtocolError(
+            ErrorCode.STALE_CONTROLLER_EPOCH,
+            f"the command has controller epoch {command.controller_epoch}, but the active "
+            f"controller has {state.controller_epoch}",
+        )
+    if kind is None:
+        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, "this version does not know the command")
+    row, message = COMMANDS[kind], getattr(command, kind)
+    if row.by_position:
+        return row.decide(state, Position(index, command.controller_epoch), message)
+    return row.decide(state, message)

@@ -1,0 +1,335 @@
+"""Decides requests that change settings at run time: those of topics, brokers, groups and
+subscriptions to client metrics.
+
+The state contains the values that were set for each resource, without defaults. Some settings
+affect elections. A command that changes them updates the partitions in the same step: which
+replicas are eligible to lead, whether an unclean election is allowed, and which brokers are
+demoted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+from controller.decisions.decision import Decision, partition_changes, topic_changes
+from controller.decisions.expressions import ClientMatch
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.mirror_state import is_followed
+from controller.metadata.rules import newer_settings_fault, rules_of
+from controller.metadata.state import (
+    ALL_BROKERS,
+    BROKER,
+    CLIENT_METRICS,
+    GROUP,
+    MIN_INSYNC_REPLICAS,
+    TOPIC,
+    UNCLEAN_LEADER_ELECTION,
+    ClusterState,
+    ConfigsChanged,
+    Record,
+)
+from controller.partitions.demotion import is_demoted, preferred_leader
+from controller.partitions.elections import ElectionRules, Electorate, elect
+from ottla.core.broker_configs import (
+    DEMOTED,
+    DRAINED,
+    RUN_TIME_BROKER_CONFIGS,
+    broker_configs_fault,
+)
+from ottla.core.client_metrics_configs import (
+    CLIENT_METRICS_CONFIGS,
+    INTERVAL_MS,
+    MATCH,
+    client_metrics_configs_fault,
+)
+from ottla.core.config_changes import ConfigOperation
+from ottla.core.config_spec import (
+    ConfigSpec,
+    ConfigType,
+    length_fault,
+    number_fault,
+    parse_int,
+    shown,
+    split_list,
+)
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.group_configs import GROUP_CONFIGS, group_configs_fault
+from ottla.core.topic_configs import TOPIC_CONFIGS, topic_change_fault, topic_configs_fault
+
+GROUPS_MAX: Final = 10_000
+"""Limit for groups with their own settings. Any client may name one, and all controllers store
+it."""
+SUBSCRIPTIONS_MAX: Final = 1_000
+"""Limit for subscriptions to client metrics. Each is compared with every client that asks."""
+
+Values = Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class _Resource:
+    """The settings of a kind of resource, the function that validates them, and the code of a
+    fault."""
+
+    specs: Mapping[str, ConfigSpec]
+    find_fault: Callable[[Values], str | None]
+    fault_code: ErrorCode
+
+
+def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
+    """Make all changes to the settings of one resource, or none. A repeated command changes
+    nothing.
+
+    UNKNOWN_TOPIC_OR_PARTITION, BROKER_ID_NOT_REGISTERED; INVALID_CONFIG for a topic or a group,
+    INVALID_REQUEST for a broker as in Kafka (KAFKA-13609), for a subscription to client metrics and
+    for resources of other types; POLICY_VIOLATION for too many groups or subscriptions.
+    """
+    key = (command.resource_type, command.resource_name)
+    resource = _resource(state, *key)
+    before = state.configs.get(key, {})
+    after = _changed(state, command, before, resource)
+    fault = resource.find_fault(after) or newer_settings_fault(state, command.resource_type, after)
+    if fault is not None:
+        raise ProtocolError(resource.fault_code, fault)
+    for name, verb in ((DEMOTED.name, "demote"), (DRAINED.name, "drain")):
+        if key == (BROKER, ALL_BROKERS) and name in after:
+            raise ProtocolError(
+                resource.fault_code, f"{name} is set for one broker: use 'ottla broker {verb}'"
+            )
+    if command.resource_type == TOPIC:
+        for name in sorted(before.keys() | after.keys()):
+            if before.get(name) != after.get(name) and is_followed(name):
+                state.check_writable(state.topic_ids[command.resource_name], name)
+    if after == before or command.validate_only:
+        return Decision(pb.Result())
+    records: list[Record] = [ConfigsChanged(*key, after)]
+    if command.resource_type == TOPIC:
+        records += elections_by(state, own={command.resource_name: after})
+    elif key == (BROKER, ALL_BROKERS):
+        records += elections_by(state, of_all=after)
+    elif command.resource_type == BROKER and is_demoted(after) != is_demoted(before):
+        records += _elections_after_demotion(state, int(command.resource_name))
+    return Decision(pb.Result(), records)
+
+
+def check_change(kind: str, key: str, value: str, operation: ConfigOperation) -> None:
+    """Raise the error of `alter_configs` for a change that no state allows.
+
+    A broker calls this before it sends the command. The metadata log also stores refused commands,
+    and a refused value may be a password.
+    """
+    resource = _RESOURCES.get(kind)
+    if resource is None or operation is ConfigOperation.DELETE:
+        return
+    spec = resource.specs.get(key)
+    if spec is not None and operation is not ConfigOperation.SET:
+        _check_list(spec)
+        if operation is ConfigOperation.SUBTRACT or not split_list(value):
+            return
+    if spec is None or spec.fault(value) is not None:
+        raise ProtocolError(resource.fault_code, resource.find_fault({key: value}))
+
+
+def _elections_after_demotion(state: ClusterState, broker_id: int) -> list[Record]:
+    """The records that move leaderships when a broker is demoted, or promoted again."""
+    before = Electorate.of(state)
+    electorate = replace(before, demoted=before.demoted ^ {broker_id})
+    demoted = electorate.demoted
+    return partition_changes(
+        state,
+        lambda p: (
+            broker_id in p.isr
+            and (p.leader_id in demoted or preferred_leader(p, demoted) == broker_id)
+        ),
+        lambda partition, rules: elect(partition, electorate, rules, prefer_first=True),
+    )
+
+
+def elections_by(
+    state: ClusterState,
+    *,
+    own: Mapping[str, Values] | None = None,
+    of_all: Values | None = None,
+    defaults: Values | None = None,
+) -> list[Record]:
+    """The records that elect leaders again where settings change who may lead a partition.
+
+    The arguments are the new values: `own` by topic, `of_all` for all brokers, `defaults` of the
+    active controller. None means that they stay the same.
+    """
+    of_all = state.configs.get((BROKER, ALL_BROKERS), {}) if of_all is None else of_all
+    defaults = state.election_defaults() if defaults is None else defaults
+    electorate = Electorate.of(state)
+    records: list[Record] = []
+    for topic in state.topics.values():
+        if own is not None and topic.name not in own:
+            continue
+        values = (own or {}).get(topic.name, state.configs.get((TOPIC, topic.name), {}))
+        rules = _rules(state, {**defaults, **of_all, **values})
+        if rules != ElectionRules.of(state, topic.name):
+            records += topic_changes(
+                state,
+                topic,
+                lambda p: bool(p.elr or p.last_known_elr),
+                lambda partition, rules: elect(partition, electorate, rules),
+                rules,
+            )
+    return records
+
+
+def _rules(state: ClusterState, values: Values) -> ElectionRules:
+    return ElectionRules(
+        int(values[MIN_INSYNC_REPLICAS]),
+        values[UNCLEAN_LEADER_ELECTION].strip().lower() == "true",
+        notes_unmatched=rules_of(state) >= 27,
+        notes_last_leader=rules_of(state) >= 29,
+        needs_proof=rules_of(state) >= 29,
+    )
+
+
+def _resource(state: ClusterState, kind: str, name: str) -> _Resource:
+    """The rules for a resource that exists or may be created."""
+    match kind:
+        case "topic":
+            if name not in state.topic_ids:
+                raise ProtocolError(
+                    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"no topic '{shown(name)}'"
+                )
+            before = state.configs.get((kind, name), {})
+            return replace(_RESOURCES[kind], find_fault=partial(topic_change_fault, before))
+        case "broker":
+            if name != ALL_BROKERS:
+                _check_broker(state, name)
+            find_fault = partial(broker_configs_fault, of_one_broker=name != ALL_BROKERS)
+            return replace(_RESOURCES[kind], find_fault=find_fault)
+        case "group":
+            if not name:
+                raise ProtocolError(
+                    ErrorCode.INVALID_REQUEST, "the name of a group may not be empty"
+                )
+            _check_count(
+                state,
+                GROUP,
+                name,
+                GROUPS_MAX,
+                "groups have settings of their own; remove those of deleted groups",
+            )
+            return _RESOURCES[kind]
+        case "client-metrics":
+            if not name:
+                raise ProtocolError(
+                    ErrorCode.INVALID_REQUEST, "the name of a subscription may not be empty"
+                )
+            _check_count(
+                state,
+                CLIENT_METRICS,
+                name,
+                SUBSCRIPTIONS_MAX,
+                "subscriptions to client metrics exist; remove those that nobody needs",
+            )
+            return _RESOURCES[kind]
+        case _:
+            raise ProtocolError(
+                ErrorCode.INVALID_REQUEST,
+                f"resources of type '{kind}' have no settings that can be changed",
+            )
+
+
+def _check_count(state: ClusterState, kind: str, name: str, most: int, told: str) -> None:
+    if (kind, name) not in state.configs and sum(k == kind for k, _ in state.configs) >= most:
+        raise ProtocolError(ErrorCode.POLICY_VIOLATION, f"{most} {told}")
+
+
+def _subscription_fault(values: Values) -> str | None:
+    """What is wrong with a subscription, or None. Raises INVALID_CONFIG for an invalid `match`
+    and for an interval that is no number, as Kafka does."""
+    interval = values.get(INTERVAL_MS, "0")
+    if number_fault(parse_int, None, None)(interval) is not None:
+        raise ProtocolError(
+            ErrorCode.INVALID_CONFIG, CLIENT_METRICS_CONFIGS[INTERVAL_MS].fault(interval)
+        )
+    match = values.get(MATCH, "")
+    fault = CLIENT_METRICS_CONFIGS[MATCH].fault(match)
+    try:
+        if fault is None:
+            ClientMatch(match)
+    except ValueError as error:
+        fault = str(error)
+    if fault is not None:
+        raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
+    return client_metrics_configs_fault(values)
+
+
+_RESOURCES: Final = {
+    TOPIC: _Resource(TOPIC_CONFIGS, topic_configs_fault, ErrorCode.INVALID_CONFIG),
+    BROKER: _Resource(
+        RUN_TIME_BROKER_CONFIGS,
+        partial(broker_configs_fault, of_one_broker=False),
+        ErrorCode.INVALID_REQUEST,
+    ),
+    GROUP: _Resource(GROUP_CONFIGS, group_configs_fault, ErrorCode.INVALID_CONFIG),
+    CLIENT_METRICS: _Resource(
+        CLIENT_METRICS_CONFIGS, _subscription_fault, ErrorCode.INVALID_REQUEST
+    ),
+}
+"""The rules that hold for every resource of a kind, in every state."""
+
+
+def _check_broker(state: ClusterState, name: str) -> None:
+    if not (name.isascii() and name.isdecimal()):
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST, f"the name of a broker is its id, not '{name[:40]}'"
+        )
+    if name != str(int(name)) or int(name) not in state.brokers:
+        raise ProtocolError(
+            ErrorCode.BROKER_ID_NOT_REGISTERED, f"no broker with id {name[:40]} is registered"
+        )
+
+
+def _changed(
+    state: ClusterState, command: pb.AlterConfigs, before: Values, resource: _Resource
+) -> dict[str, str]:
+    after = {} if command.replace_all else dict(before)
+    for change in command.changes:
+        if not change.HasField("value"):
+            after.pop(change.key, None)
+        elif change.operation == pb.CONFIG_OPERATION_SET:
+            after[change.key] = change.value
+        else:
+            after[change.key] = _changed_list(state, change, after, resource)
+    return after
+
+
+def _check_list(spec: ConfigSpec) -> None:
+    if spec.config_type is not ConfigType.LIST:
+        raise ProtocolError(
+            ErrorCode.INVALID_CONFIG,
+            f"{spec.name} is not a list: set it instead of appending or subtracting",
+        )
+
+
+def _changed_list(
+    state: ClusterState, change: pb.ConfigChange, values: Values, resource: _Resource
+) -> str:
+    """The current list with the missing entries appended, or without the entries to subtract."""
+    spec = resource.specs.get(change.key)
+    if spec is not None:
+        _check_list(spec)
+    of_all = state.configs.get((BROKER, ALL_BROKERS), {})
+    default = change.list_default
+    if spec is not None:
+        default = of_all.get(spec.broker_setting or spec.name, default)
+    entries = split_list(values.get(change.key, default))
+    named = split_list(change.value)
+    if change.operation == pb.CONFIG_OPERATION_APPEND:
+        known = set(entries)
+        entries += [entry for entry in dict.fromkeys(named) if entry not in known]
+        fault = length_fault(change.key, ",".join(entries))
+        if fault is not None and rules_of(state) >= 26:
+            raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
+    else:
+        unwanted = set(named)
+        entries = [entry for entry in entries if entry not in unwanted]
+    return ",".join(entries)

@@ -1,0 +1,288 @@
+"""Decisions about deleting, undeleting and purging topics.
+
+From level 27 on, the cluster remembers a deleted topic. Only this proves to a broker that was away
+that it may remove the topic's folders (SAFETY.md, rule 24).
+
+    exists ──delete──▶ undeletable ──purge──▶ deleted ──▶ forgotten
+       ▲                    │                    ▲
+       └──────undelete──────┘                    └── delete, if ottla.topic.undelete.ms is 0
+
+An undeletable topic keeps its settings and its partitions, and brokers keep its folders. Its
+partitions do not change, so their ISR and ELR name the replicas that have all committed records.
+
+The cluster remembers the latest `REMEMBERED` deleted topics. It remembers an older one while it is
+undeletable, or while a broker that had a replica is fenced. `REMEMBERED_MAX` bounds them all. A
+broker reports the folders of a forgotten topic as unknown, and leaves them alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from controller.decisions.decision import Decision
+from controller.decisions.topic_commands import TopicNames, first_leader_epochs
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import missed_marker_from_message
+from controller.metadata.mirror_state import (
+    MirroredTopicRemoved,
+)
+from controller.metadata.rules import is_internal_topic, level_fault, rules_of
+from controller.metadata.state import (
+    INTERNAL_TOPICS,
+    MIN_INSYNC_REPLICAS,
+    TOPIC,
+    ClusterState,
+    ConfigsChanged,
+    DeletedPartitions,
+    DeletedTopic,
+    DeletedTopicForgotten,
+    PartitionMetadata,
+    Record,
+    TopicCreated,
+    TopicMetadata,
+    TopicRemoved,
+    Undeletion,
+    partition_records,
+)
+from controller.partitions.elections import ElectionRules, Electorate, Unable, elect
+from ottla.core.config_spec import shown
+from ottla.core.deleted_topics import parse_deleted_name
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid, uuid_text
+from ottla.core.topic_configs import DELETION_PROTECTION
+
+REMEMBERED: Final = 10_000
+REMEMBERED_MAX: Final = 100_000
+MISSED_MARKERS_MAX: Final = 1_000
+"""For each partition."""
+_TIMESTAMP_MAX: Final = 253_402_300_799_000
+"""The end of the year 9999, which every client can show as a date."""
+
+
+def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
+    """Delete topics, and purge deleted ones.
+
+    Codes of a topic: UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID, POLICY_VIOLATION.
+    """
+    result = pb.Result()
+    changes: dict[Uuid, list[Record]] = {}
+    for wanted in command.topics:
+        response = result.topics.add(name=wanted.name, topic_id=wanted.topic_id)
+        if (deleted := _deleted_topic(state, wanted.name)) is not None:
+            response.topic_id = deleted.topic_id
+            changes[deleted.topic_id] = [replace(deleted, undeletion=None)]
+            continue
+        try:
+            topic = _existing_topic(state, wanted)
+            response.name, response.topic_id = topic.name, topic.topic_id
+            check_unprotected(state, topic.name)
+        except ProtocolError as error:
+            response.error_code = error.code
+            response.message = error.message or ""
+        else:
+            changes[topic.topic_id] = [*_deletion(state, topic, command)]
+    records = [record for some in changes.values() for record in some]
+    added = len(changes.keys() - state.deleted_topics.keys())
+    return Decision(result, [*records, *_forgotten(state, added)])
+
+
+def check_unprotected(state: ClusterState, name: str) -> None:
+    """Raises POLICY_VIOLATION if neither the topic nor its records may be deleted."""
+    value = state.configs.get((TOPIC, name), {}).get(DELETION_PROTECTION, "")
+    if value.strip().lower() == "true":
+        raise ProtocolError(
+            ErrorCode.POLICY_VIOLATION,
+            f"topic '{name}' is protected against deletion: to allow it, run 'ottla config "
+            f"unset {DELETION_PROTECTION} --topic {name}'",
+        )
+
+
+def _deleted_topic(state: ClusterState, text: str) -> DeletedTopic | None:
+    """The deleted topic that NAME/ID names. Both must match: rights are checked by the name."""
+    parsed = parse_deleted_name(text)
+    if parsed is None:
+        return None
+    deleted = state.deleted_topics.get(parsed[1])
+    return deleted if deleted is not None and deleted.name == parsed[0] else None
+
+
+def _existing_topic(state: ClusterState, wanted: pb.TopicName) -> TopicMetadata:
+    if wanted.WhichOneof("by") == "topic_id":
+        if wanted.topic_id not in state.topics:
+            raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID, "no topic has this id")
+        return state.topics[wanted.topic_id]
+    topic = state.topic_named(wanted.name)
+    if topic is None:
+        raise ProtocolError(
+            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"no topic '{shown(wanted.name)}'"
+        )
+    return topic
+
+
+def _deletion(
+    state: ClusterState, topic: TopicMetadata, command: pb.DeleteTopics
+) -> Iterator[Record]:
+    yield TopicRemoved(topic.topic_id)
+    if rules_of(state) < 27:
+        return
+    broker_ids = sorted({replica for one in topic.partitions for replica in one.replicas})
+    deleted = DeletedTopic(topic.topic_id, topic.name, tuple(broker_ids))
+    if rules_of(state) >= 29:
+        deleted = replace(deleted, leader_epoch=max(one.leader_epoch for one in topic.partitions))
+    if command.undelete_ms <= 0:
+        yield deleted
+        return
+    until_ms = min(command.timestamp_ms + command.undelete_ms, _TIMESTAMP_MAX)
+    configs = state.configs.get((TOPIC, topic.name), {})
+    yield replace(deleted, undeletion=Undeletion(command.timestamp_ms, until_ms, configs))
+    for part in partition_records(topic.topic_id, topic.partitions):
+        yield DeletedPartitions(topic.topic_id, part.partitions)
+
+
+def _forgotten(state: ClusterState, added: int) -> list[Record]:
+    """The records that forget the oldest deleted topics, if `added` more exceed a bound."""
+    count = len(state.deleted_topics) + added
+    fenced = {broker.broker_id for broker in state.brokers.values() if broker.fenced}
+    records: list[Record] = []
+    kept = count
+    for age, topic in enumerate(state.deleted_topics.values()):
+        if count - age <= REMEMBERED:
+            break
+        is_needed = topic.undeletion is not None or not fenced.isdisjoint(topic.broker_ids)
+        if not is_needed or kept > REMEMBERED_MAX:
+            kept -= 1
+            if topic.undeletion is not None:
+                records.append(replace(topic, undeletion=None))
+            records.append(DeletedTopicForgotten(topic.topic_id))
+    return records
+
+
+def purge_expired_topics(state: ClusterState, command: pb.PurgeExpiredTopics) -> Decision:
+    """Purge the deleted topics whose time for an undeletion is over."""
+    expired = expired_topics(state, command.timestamp_ms)
+    return Decision(pb.Result(), [replace(topic, undeletion=None) for topic in expired])
+
+
+def expired_topics(state: ClusterState, timestamp_ms: int) -> list[DeletedTopic]:
+    return [
+        topic
+        for topic, undeletion in state.undeletable_topics()
+        if undeletion.until_timestamp_ms <= timestamp_ms
+    ]
+
+
+def note_lost_data(state: ClusterState, broker_ids: frozenset[int]) -> Iterator[Record]:
+    """The records that keep brokers that may have lost data from leading after an undeletion."""
+    for topic, undeletion in state.undeletable_topics():
+        if new := broker_ids.intersection(topic.broker_ids).difference(undeletion.lost_data):
+            lost_data = (*undeletion.lost_data, *sorted(new))
+            yield replace(topic, undeletion=replace(undeletion, lost_data=lost_data))
+
+
+def note_missed_markers(state: ClusterState, command: pb.NoteMissedMarkers) -> Decision:
+    """Remember how transactions ended that may be open in the logs of deleted topics.
+
+    The first marker of a producer counts: its later transactions went to another topic of that
+    name. Beyond MISSED_MARKERS_MAX, a transaction hangs after the undeletion.
+    """
+    new: dict[tuple[Uuid, int, tuple[int, int]], Record] = {}
+    for marker in map(missed_marker_from_message, command.markers):
+        topic = state.topics.get(marker.topic_id)
+        is_undeleted = topic is not None and marker.index < topic.undeleted_partition_count
+        known = state.missed_markers.get(marker.topic_id, {}).get(marker.index, {})
+        is_new = marker.key not in known and len(known) < MISSED_MARKERS_MAX
+        if is_new and (is_undeleted or marker.topic_id in state.deleted_partitions):
+            new.setdefault((marker.topic_id, marker.index, marker.key), marker)
+    return Decision(pb.Result(), [*new.values()])
+
+
+def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
+    """Bring back a deleted topic with its id, settings and replicas, and with higher epochs. A
+    repeated command changes nothing.
+
+    UNSUPPORTED_VERSION, INVALID_CONFIG, TOPIC_ALREADY_EXISTS, INVALID_TOPIC_EXCEPTION.
+    """
+    if (fault := level_fault(state, 27, "undeleting a topic needs")) is not None:
+        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
+    name, topic_id = command.name, command.topic_id
+    known = state.topics.get(topic_id)
+    if known is not None and known.name == name and known.undeleted_partition_count:
+        return Decision(_undeleted(command, known.partitions))
+    deleted = state.deleted_topics.get(topic_id)
+    if deleted is None or deleted.undeletion is None or deleted.name != command.deleted_name:
+        raise not_undeletable(topic_id)
+    _check_name(state, deleted, name)
+    first_epoch = first_leader_epochs(state, undeleted=deleted).get(name, 0)
+    partitions = [
+        replace(one, leader_epoch=max(one.leader_epoch, first_epoch))
+        for one in _elected(state, name, state.deleted_partitions[topic_id], deleted.undeletion)
+    ]
+    records: list[Record] = [
+        DeletedTopicForgotten(topic_id),
+        TopicCreated(name, topic_id, is_internal_topic(state, name), len(partitions)),
+        ConfigsChanged(TOPIC, name, deleted.undeletion.configs),
+        *partition_records(topic_id, partitions),
+    ]
+    if name != deleted.name and topic_id in state.mirrored_topics:
+        # A link finds the source by the name, and would append another topic's records.
+        records.append(MirroredTopicRemoved(topic_id))
+    return Decision(_undeleted(command, partitions), [] if command.validate_only else records)
+
+
+def not_undeletable(topic_id: Uuid) -> ProtocolError:
+    return ProtocolError(
+        ErrorCode.INVALID_CONFIG,  # clients would retry UNKNOWN_TOPIC_ID
+        f"no topic with the id {uuid_text(topic_id)} can be undeleted: 'ottla topic list "
+        "--deleted' shows those that can",
+    )
+
+
+def _check_name(state: ClusterState, deleted: DeletedTopic, name: str) -> None:
+    if name != deleted.name and not INTERNAL_TOPICS.isdisjoint((name, deleted.name)):
+        raise ProtocolError(
+            ErrorCode.INVALID_TOPIC_EXCEPTION,
+            "an undeletion can neither give nor change the name of an internal topic",
+        )
+    if name in state.topic_ids:
+        raise ProtocolError(
+            ErrorCode.TOPIC_ALREADY_EXISTS,
+            f"another topic has the name '{name}', perhaps because a client created it again: "
+            "stop its clients and delete it, or choose another name with --as",
+        )
+    TopicNames(state.topic_ids).check_new(name)
+
+
+def _elected(
+    state: ClusterState,
+    name: str,
+    partitions: Sequence[PartitionMetadata],
+    undeletion: Undeletion,
+) -> Iterator[PartitionMetadata]:
+    """The partitions with leaders among the brokers that are live now. No election is unclean,
+    whatever the topic allows: the undeletion itself never shortens a log."""
+    default = state.min_insync_replicas(name)
+    rules = replace(
+        ElectionRules.of(state, name),
+        min_insync_replicas=int(undeletion.configs.get(MIN_INSYNC_REPLICAS, default)),
+        unclean_allowed=False,
+    )
+    electorate = Electorate.of(state)
+    for before in partitions:
+        unregistered = {replica for replica in before.replicas if replica not in state.brokers}
+        lost_data = frozenset(unregistered.union(undeletion.lost_data))
+        after = elect(before, electorate, rules, lost_data=lost_data, unable=Unable((), ()))
+        yield replace(
+            after, leader_epoch=before.leader_epoch + 1, partition_epoch=before.partition_epoch + 1
+        )
+
+
+def _undeleted(command: pb.UndeleteTopic, partitions: Sequence[PartitionMetadata]) -> pb.Result:
+    topic = pb.TopicResult(
+        name=command.name,
+        topic_id=command.topic_id,
+        partition_count=len(partitions),
+        replication_factor=len(partitions[0].replicas),
+    )
+    return pb.Result(topics=[topic])

@@ -1,0 +1,127 @@
+"""The features of the cluster, and decisions about their levels (KIP-584, KIP-1022).
+
+Clients use the *finalized* level of a feature. Level 0 means that the feature is off. The levels of
+metadata.version decide how the cluster works (rules.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from controller.decisions.decision import Decision
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.rules import LEVEL_FIRST, LEVEL_MAX, LEVEL_MIN, RULES_FEATURE
+from controller.metadata.state import ClusterState, FeatureChanged, Record
+from ottla.core.errors import ErrorCode, ProtocolError
+
+
+@dataclass(frozen=True, slots=True)
+class Feature:
+    """The range of levels, inclusive, as clients receive it."""
+
+    level_min: int
+    level_max: int
+    level_default: int
+    """The level until somebody changes it."""
+    fixed: bool = False
+    """Whether the level cannot be changed, because it only tells which protocol applies."""
+
+
+FEATURES: Final[Mapping[str, Feature]] = {
+    # From 3.3-IV3, the first of clusters without ZooKeeper, to 4.2-IV1. It tells clients that
+    # KIP-896 and later protocol rules apply.
+    RULES_FEATURE: Feature(LEVEL_MIN, LEVEL_MAX, LEVEL_FIRST),
+    # 1: groups of the consumer protocol (KIP-848).
+    "group.version": Feature(0, 1, 1, fixed=True),
+    # 1: flexible records; 2: an epoch for each transaction, and batches that add their partition
+    # themselves (KIP-890).
+    "transaction.version": Feature(0, 2, 2),
+}
+
+IMPLIED: Final[Mapping[str, int]] = {
+    "kraft.version": 1,  # voters are added and removed by command (KIP-853)
+    "eligible.leader.replicas.version": 1,  # KIP-966
+}
+"""Levels that every release has. `kafka-features upgrade --release-version` also sends them.
+Commands leave them out, because the first release would reject a command that names them."""
+
+FOLLOWING: Final[Mapping[str, int]] = {
+    "share.version": 2,  # 1: share groups (KIP-932); 2: dead letter topics (KIP-1191)
+    "streams.version": 1,  # streams groups (KIP-1071)
+}
+"""Features that have these levels from metadata.version 26 on, and level 0 below it. No command or
+record names them, so the first release never has to decide about them."""
+
+
+def following_levels(changed: Mapping[str, int]) -> dict[str, int]:
+    """The level of each feature in FOLLOWING; `changed` is as for `finalized_levels`."""
+    enabled = changed.get(RULES_FEATURE, LEVEL_FIRST) >= 26
+    return {name: level if enabled else 0 for name, level in FOLLOWING.items()}
+
+
+def finalized_levels(changed: Mapping[str, int]) -> dict[str, int]:
+    """The level of every feature; `changed` contains those that somebody has set."""
+    return {name: changed.get(name, feature.level_default) for name, feature in FEATURES.items()}
+
+
+# Decisions about the levels of features. A command changes all levels that it names, or none.
+
+
+def update_features(state: ClusterState, command: pb.UpdateFeatures) -> Decision:
+    """INVALID_UPDATE_VERSION for a level that a feature cannot have; INVALID_REQUEST for a feature
+    that is named twice.
+
+    A level that is finalized already changes nothing, so the command may be repeated.
+    """
+    for wanted in command.updates:
+        if (
+            command.nodes_support_level
+            and wanted.name == RULES_FEATURE
+            and wanted.level > LEVEL_MAX
+            and not command.validate_only
+        ):
+            # A later release has finalized its level: this node stops here (state_machine.py).
+            return Decision(pb.Result(), [FeatureChanged(wanted.name, wanted.level)])
+    names = [wanted.name for wanted in command.updates]
+    if len(set(names)) != len(names):
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, "the request names a feature twice")
+    levels = finalized_levels(state.features)
+    records: list[Record] = []
+    for wanted in command.updates:
+        _check(wanted, levels, nodes_support_level=command.nodes_support_level)
+        if wanted.level != levels[wanted.name] and not command.validate_only:
+            records.append(FeatureChanged(wanted.name, wanted.level))
+    return Decision(pb.Result(), records)
+
+
+def _check(wanted: pb.FeatureUpdate, levels: dict[str, int], *, nodes_support_level: bool) -> None:
+    name, level = wanted.name, wanted.level
+    feature = FEATURES.get(name)
+    if feature is None:
+        raise _refusal(f"there is no feature '{name[:40]}'; there are {', '.join(FEATURES)}")
+    if not feature.level_min <= level <= feature.level_max:
+        raise _refusal(
+            f"{name} has levels from {feature.level_min} to {feature.level_max}, not {level}"
+        )
+    before = levels[name]
+    if level == before:
+        return
+    if feature.fixed:
+        raise _refusal(f"{name} is {before} in this version of the cluster and cannot be changed")
+    if name == RULES_FEATURE and level < before:
+        raise _refusal(
+            f"{name} is {before} and cannot be lowered to {level}: the metadata may contain "
+            "commands that older releases cannot decide"
+        )
+    if name == RULES_FEATURE and not nodes_support_level:
+        raise _refusal(f"{name} is {before}: it is not known whether every node supports {level}")
+    if level < before and not wanted.downgrade:
+        raise _refusal(f"{name} is {before}: {level} is a downgrade, which the request must allow")
+    if level > before and wanted.downgrade:
+        raise _refusal(f"{name} is {before}: {level} is not a downgrade")
+
+
+def _refusal(why: str) -> ProtocolError:
+    return ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, why)

@@ -1,0 +1,105 @@
+"""Decides the command `PursueGoals`, which states and ends goals, and begins their moves. Pure."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable
+from dataclasses import replace
+
+from controller.decisions.broker_commands import unregister_broker
+from controller.decisions.decision import Decision, records_of
+from controller.decisions.reassignment_commands import reassigned
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import goal_from_message
+from controller.metadata.goals import Goal, GoalKind, GoalState
+from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata, Record
+from controller.partitions.demotion import drained_brokers, with_drained
+from controller.partitions.elections import ElectionRules, Electorate
+from controller.partitions.healing_policy import is_paused
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid
+
+
+def pursue_goals(state: ClusterState, command: pb.PursueGoals) -> Decision:
+    """Make the changes whose premises still hold. The result names the partitions that move.
+
+    The command was planned on earlier metadata. A user may have reassigned a partition, created a
+    topic or paused healing since. Raises the retriable REQUEST_TIMED_OUT if the goals have changed.
+    """
+    if set(map(goal_from_message, command.premises)) != set(state.active_goals()):
+        raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the goals have changed meanwhile")
+    staged = state.copy() if command.goals else state
+    records: list[Record] = []
+    for goal in map(goal_from_message, command.goals):
+        for record in _goal_records(staged, goal):
+            staged.replay(record)
+            records.append(record)
+    moves = _begin_moves(staged, command)
+    return Decision(moves.result, [*records, *moves.records])
+
+
+def unfinished_partitions(state: ClusterState, goal: Goal) -> list[PartitionMetadata]:
+    """The partitions that keep a goal from its end. Only the planner knows which further ones a
+    fill or a rebalance needs."""
+    if goal.topic_id is not None:
+        return [
+            one
+            for one in state.topics[goal.topic_id].partitions
+            if len(one.replicas) != goal.replication_factor or one.is_reassigning
+        ]
+    if goal.kind is GoalKind.FILL:
+        return [one for one in state.partitions() if goal.broker_id in one.adding_replicas]
+    if goal.kind is GoalKind.REBALANCE:
+        return [one for one in state.partitions() if one.move_reason is MoveReason.REBALANCE]
+    return [one for one in state.partitions() if goal.broker_id in one.replicas]
+
+
+def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:
+    """The goal and what it does to its broker. Nothing if the metadata contradicts the change."""
+    if goal.topic_id is not None and goal.topic_id not in state.topics:
+        return ()
+    if goal.state is GoalState.REACHED and unfinished_partitions(state, goal):
+        return ()
+    broker = None if goal.broker_id is None else state.brokers.get(goal.broker_id)
+    if broker is None or goal.is_of_healing or goal.state is GoalState.WITHDRAWN:
+        return (goal,)
+    if goal.state is GoalState.ACTIVE:
+        return goal, with_drained(state, broker.broker_id, is_drained=goal.drains)
+    if goal.kind is GoalKind.FILL:
+        return goal, replace(broker, awaits_fill=False)
+    if goal.kind is GoalKind.DRAIN:
+        return (goal,)
+    if not broker.fenced:
+        return ()
+    removal = unregister_broker(state, pb.UnregisterBroker(broker_id=broker.broker_id))
+    return goal, *removal.records
+
+
+def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
+    result = pb.Result()
+    electorate, drained, paused = Electorate.of(state), drained_brokers(state), is_paused(state)
+    changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
+    awaits_fill = {} if paused else dict.fromkeys(command.filled_broker_ids, False)
+    for move in command.moves:
+        before, target = state.partition(move.topic_id, move.index), tuple(move.target)
+        reason = MoveReason(move.reason)
+        if before is None or before.partition_epoch != move.partition_epoch:
+            continue
+        if paused and reason.is_of_healing:
+            continue
+        if any(b in drained or not state.is_active(b) for b in {*target} - {*before.replicas}):
+            continue
+        name = state.topics[move.topic_id].name
+        rules = ElectionRules.of(state, name)
+        with contextlib.suppress(ProtocolError):
+            after = reassigned(before, target, electorate, rules, reason, move.rate or None)
+            changed.setdefault(move.topic_id, {})[move.index] = after
+            result.partitions.add(topic=name, index=move.index)
+            if reason is MoveReason.REPLACE:
+                awaits_fill |= {b: True for b in after.replaced_replicas if b not in after.isr}
+    brokers = [
+        replace(broker, awaits_fill=value)
+        for broker_id, value in sorted(awaits_fill.items())
+        if (broker := state.brokers.get(broker_id)) is not None and broker.awaits_fill != value
+    ]
+    return Decision(result, [*brokers, *records_of(changed)])

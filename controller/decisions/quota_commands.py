@@ -1,0 +1,143 @@
+"""Decisions about quotas (KIP-13, KIP-124, KIP-546, KIP-599, KIP-612).
+
+    user, client-id, or both; each by name, or the default for all without their own quota
+        producer_byte_rate, consumer_byte_rate    bytes a second, whole numbers
+        request_percentage                        of one broker's time
+        controller_mutation_rate                  partitions created and deleted a second
+    ip; by address, or the default for all without their own quota
+        connection_creation_rate                  new connections a second, a whole number
+
+Kafka also accepts host names for `ip`, which each broker then resolves for itself. Ottla accepts
+only addresses, so that the quota means the same everywhere.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import math
+from collections.abc import Set
+from typing import Final
+
+from controller.decisions.decision import Decision
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import quota_entity_from_message
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ClusterState, QuotaEntity, QuotasChanged, Record
+from ottla.core.config_spec import INT_MAX
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.quota_types import CLIENT_ID, IP, QUOTA_TYPES, USER
+
+ENTITIES_MAX: Final = 10_000
+"""Limit for entities with quotas. Every controller and every broker stores all of them."""
+NAME_CHARACTERS_MAX: Final = 255
+USER_CHARACTERS_MAX: Final = 2_000
+"""The user of a certificate has its whole distinguished name, unless a rule shortens it."""
+CONNECTION_RATE: Final = "connection_creation_rate"
+_WHOLE: Final = frozenset({"producer_byte_rate", "consumer_byte_rate", CONNECTION_RATE})
+QUOTAS: Final = frozenset(
+    {
+        "producer_byte_rate",
+        "consumer_byte_rate",
+        "request_percentage",
+        "controller_mutation_rate",
+    }
+)
+"""The quotas of users and clients."""
+QUOTAS_OF_ADDRESSES: Final = frozenset({CONNECTION_RATE})
+
+
+def alter_quotas(state: ClusterState, command: pb.AlterQuotas) -> Decision:
+    """Change quotas, with a result for each entity. A repeated command changes nothing.
+
+    Codes of an entity: INVALID_REQUEST, POLICY_VIOLATION.
+    """
+    result = pb.Result()
+    records: list[Record] = []
+    seen: set[QuotaEntity] = set()
+    count = len(state.quotas)
+    for wanted in command.entities:
+        response = result.quotas.add()
+        try:
+            entity = _entity(state, wanted)
+            if entity in seen:
+                raise _refusal("the request names the entity more than once")
+            seen.add(entity)
+            before = state.quotas.get(entity, {})
+            quotas = QUOTAS_OF_ADDRESSES if entity[0][0] == IP else QUOTAS
+            after = _changed(dict(before), wanted, quotas)
+            count += bool(after) - bool(before)
+            if count > ENTITIES_MAX and not before:
+                count -= 1
+                raise ProtocolError(
+                    ErrorCode.POLICY_VIOLATION,
+                    f"{ENTITIES_MAX} entities have quotas; remove some, or set defaults",
+                )
+        except ProtocolError as error:
+            response.error_code = error.code
+            response.message = error.message or ""
+            continue
+        if after != before and not command.validate_only:
+            records.append(QuotasChanged(entity, after))
+    return Decision(result, records)
+
+
+def _entity(state: ClusterState, wanted: pb.QuotaAlteration) -> QuotaEntity:
+    """The entity, with its parts in the order of `QUOTA_TYPES`."""
+    parts = quota_entity_from_message(wanted.entity)
+    if not parts:
+        raise _refusal("an entity has a user, a client id, or both; or an address")
+    level = rules_of(state)
+    types = QUOTA_TYPES if level >= 26 else (USER, CLIENT_ID)
+    for kind, name in parts:
+        if kind not in types:
+            raise _refusal(
+                f"there are no quotas of the type '{kind[:40]}'; there are: {', '.join(types)}"
+            )
+        longest = USER_CHARACTERS_MAX if kind == USER and level >= 26 else NAME_CHARACTERS_MAX
+        if name is not None and not 1 <= len(name) <= longest:
+            raise _refusal(f"a {kind} has 1 to {longest} characters")
+    if len({kind for kind, _ in parts}) != len(parts):
+        raise _refusal("the entity names a type more than once")
+    if IP in dict(parts):
+        _check_address(parts)
+    return tuple(sorted(parts, key=lambda part: QUOTA_TYPES.index(part[0])))
+
+
+def _check_address(parts: QuotaEntity) -> None:
+    if len(parts) > 1:
+        raise _refusal(
+            "Invalid quota entity combination: a quota of an address cannot name a user or a "
+            "client id as well"
+        )
+    address = parts[0][1]
+    try:
+        if address is not None:
+            ipaddress.ip_address(address)
+    except ValueError:
+        raise _refusal(
+            f"{address} is not a valid IP address; name the address, not the host"
+        ) from None
+
+
+def _changed(
+    values: dict[str, float], wanted: pb.QuotaAlteration, quotas: Set[str]
+) -> dict[str, float]:
+    for change in wanted.changes:
+        if change.key not in quotas:
+            known = ", ".join(sorted(quotas))
+            raise _refusal(f"there is no quota '{change.key[:40]}' here; there are: {known}")
+        if not change.HasField("value"):
+            values.pop(change.key, None)
+            continue
+        if not (math.isfinite(change.value) and change.value > 0):
+            raise _refusal(f"{change.key} must be greater than 0")
+        if change.key in _WHOLE and not change.value.is_integer():
+            raise _refusal(f"{change.key} must be a whole number")
+        if change.key == CONNECTION_RATE and change.value > INT_MAX:
+            raise _refusal(f"{change.key} must be at most {INT_MAX}")
+        values[change.key] = change.value
+    return values
+
+
+def _refusal(why: str) -> ProtocolError:
+    return ProtocolError(ErrorCode.INVALID_REQUEST, why)

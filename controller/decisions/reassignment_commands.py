@@ -1,0 +1,227 @@
+"""Decisions about reassignments: which brokers have the replicas of a partition (KIP-455, KIP-860).
+
+A reassignment is part of the partition's metadata from the command that requests it to the command
+that ends it. It therefore continues under every controller, whichever nodes fail meanwhile:
+
+    replicas            the target replicas in their order, then the replicas to remove
+    adding_replicas     catch up like any replica, and join the ISR when the leader proposes it
+    removing_replicas   stay in sync, and may lead, until all target replicas are in sync
+
+The reassignment ends when all target replicas are in sync (elections.py) and the others are removed
+(removal_commands.py). A second reassignment replaces the first. Its target is compared with the
+replicas that the partition had before the first one. Replicas that only the first one added are
+*abandoned*: they stop copying, and leave on proof, or at once below level 29. To cancel a
+reassignment is to reassign the partition to its original replicas.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import assert_never
+
+from controller.decisions.decision import Decision, records_of, shown_ids
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.goals import Goal, GoalKind, GoalState
+from controller.metadata.state import (
+    BrokerRegistration,
+    ClusterState,
+    MoveReason,
+    PartitionMetadata,
+)
+from controller.partitions.elections import (
+    ElectionRules,
+    Electorate,
+    completed,
+    one_step_on,
+    with_replicas,
+)
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid
+
+
+def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> Decision:
+    """Begin, replace or cancel reassignments, with a result for each partition. A repeated command
+    changes nothing. An atomic command fails as a whole with the first error of a partition.
+
+    Codes of a partition: UNKNOWN_TOPIC_OR_PARTITION, INVALID_REPLICA_ASSIGNMENT,
+    INVALID_REPLICATION_FACTOR, NO_REASSIGNMENT_IN_PROGRESS, INVALID_REQUEST.
+    """
+    result = pb.Result()
+    electorate = Electorate.of(state)
+    changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
+    seen: set[tuple[str, int]] = set()
+    for wanted in command.partitions:
+        name = wanted.partition
+        response = result.partitions.add(topic=name.topic, index=name.index)
+        try:
+            if (name.topic, name.index) in seen:
+                raise ProtocolError(
+                    ErrorCode.INVALID_REQUEST, "the request names the partition twice"
+                )
+            seen.add((name.topic, name.index))
+            before = named_partition(state, name)
+            rules = ElectionRules.of(state, name.topic)
+            if wanted.HasField("target"):
+                target = tuple(wanted.target.replicas)
+                _check_target(state, target)
+                if not command.replication_factor_may_change:
+                    _check_factor(before, target)
+            elif before.is_reassigning:
+                target = before.original_replicas
+            else:
+                raise ProtocolError(
+                    ErrorCode.NO_REASSIGNMENT_IN_PROGRESS,
+                    f"{name.topic}-{name.index} is not being reassigned",
+                )
+            rate = command.rate or before.move_rate
+            after = reassigned(before, target, electorate, rules, MoveReason.NONE, rate)
+        except ProtocolError as error:
+            if command.is_atomic:
+                message = f"{name.topic[:249]}-{name.index}: {error.message}"
+                raise ProtocolError(error.code, message) from None
+            response.error_code = error.code
+            response.message = error.message or ""
+        else:
+            if after is not before:
+                changed.setdefault(after.topic_id, {})[after.index] = after
+    brokers, goals = _emptied_brokers(state, changed), _withdrawn_goals(state, changed)
+    return Decision(result, [*brokers, *goals, *records_of(changed)])
+
+
+def _withdrawn_goals(
+    state: ClusterState, changed: Mapping[Uuid, Mapping[int, PartitionMetadata]]
+) -> list[Goal]:
+    """Exact moves take precedence. An operator's goal that would undo one is withdrawn."""
+    withdrawn = []
+    for goal in state.active_goals():
+        topic_ids = changed if goal.topic_id is None else changed.keys() & {goal.topic_id}
+        if any(
+            _would_undo(goal, state.topics[topic_id].partitions[index], after)
+            for topic_id in topic_ids
+            for index, after in changed[topic_id].items()
+        ):
+            withdrawn.append(replace(goal, state=GoalState.WITHDRAWN))
+    return withdrawn
+
+
+def _would_undo(goal: Goal, before: PartitionMetadata, after: PartitionMetadata) -> bool:
+    old, new = before.target_replicas, after.target_replicas
+    match goal.kind:
+        case GoalKind.DRAIN | GoalKind.REMOVE:
+            return goal.broker_id in new and goal.broker_id not in old
+        case GoalKind.FILL:
+            return goal.broker_id in old and goal.broker_id not in new
+        case GoalKind.FACTOR:
+            return len(new) != goal.replication_factor
+        case GoalKind.REBALANCE:
+            return new != old
+        case GoalKind.REPLACE:
+            return False
+        case _:
+            assert_never(goal.kind)
+
+
+def _emptied_brokers(
+    state: ClusterState, changed: Mapping[Uuid, Mapping[int, PartitionMetadata]]
+) -> list[BrokerRegistration]:
+    """Healing must not fill a broker whose last replicas a user removes, with whichever tool."""
+    emptied = {
+        broker_id
+        for topic_id, partitions in changed.items()
+        for index, after in partitions.items()
+        for broker_id in state.topics[topic_id].partitions[index].original_replicas
+        if broker_id not in after.target_replicas
+    } & {broker.broker_id for broker in state.brokers.values() if broker.awaits_fill}
+    for topic in state.topics.values():
+        if not emptied:
+            break
+        of_topic = changed.get(topic.topic_id, {})
+        for partition in topic.partitions:
+            emptied.difference_update(of_topic.get(partition.index, partition).target_replicas)
+    return [replace(state.brokers[broker_id], awaits_fill=False) for broker_id in sorted(emptied)]
+
+
+def named_partition(state: ClusterState, name: pb.PartitionName) -> PartitionMetadata:
+    """The partition with this name. Raises UNKNOWN_TOPIC_OR_PARTITION."""
+    topic = state.topic_named(name.topic)
+    if topic is None:
+        raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"no topic '{name.topic[:249]}'")
+    partition = state.partition(topic.topic_id, name.index)
+    if partition is None:
+        raise ProtocolError(
+            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+            f"topic '{topic.name}' has no partition {name.index}",
+        )
+    return partition
+
+
+def _check_target(state: ClusterState, target: tuple[int, ...]) -> None:
+    unknown = [broker_id for broker_id in target if broker_id not in state.brokers]
+    if not target:
+        fault = "a partition needs at least one replica"
+    elif len(set(target)) != len(target):
+        fault = f"{shown_ids(target)} names a broker twice"
+    elif unknown:
+        fault = f"broker {unknown[0]} is not registered"
+    else:
+        return
+    raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, fault)
+
+
+def _check_factor(partition: PartitionMetadata, target: tuple[int, ...]) -> None:
+    factor = len(partition.target_replicas)
+    if len(target) != factor:
+        raise ProtocolError(
+            ErrorCode.INVALID_REPLICATION_FACTOR,
+            f"The replication factor is changed from {factor} to {len(target)}",
+        )
+
+
+def _check_data_stays(before: PartitionMetadata, replicas: tuple[int, ...]) -> None:
+    holders = before.isr or before.elr
+    kept = [r for r in holders if r in replicas]
+    if not holders:
+        # Nobody knows yet which of the last-known members has the longest log.
+        holders = before.last_known_elr
+        kept = [*holders] if set(holders).issubset(replicas) else []
+    if holders and not kept:
+        raise ProtocolError(
+            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+            f"committed records may be on {shown_ids(holders)} alone, which the current "
+            f"reassignment added and {shown_ids(replicas)} leaves out: wait until it has ended, or "
+            "keep these replicas",
+        )
+
+
+def reassigned(
+    before: PartitionMetadata,
+    target: tuple[int, ...],
+    electorate: Electorate,
+    rules: ElectionRules,
+    reason: MoveReason,
+    rate: int | None,
+) -> PartitionMetadata:
+    """The partition with a new target. Raises INVALID_REPLICA_ASSIGNMENT if only replicas that
+    would be abandoned may have all committed records."""
+    original = before.original_replicas
+    adding = tuple(r for r in target if r not in original)
+    removing = tuple(r for r in original if r not in target)
+    if target != before.target_replicas:
+        _check_data_stays(before, (*target, *removing))
+    labelled = replace(before, move_reason=reason, move_rate=rate if adding else None)
+    if rules.needs_proof:
+        abandoned = tuple(r for r in before.adding_replicas if r not in target)
+        adding += abandoned
+        removing += abandoned
+    replicas = (*target, *removing)
+    if (replicas, adding, removing) == (
+        before.replicas,
+        before.adding_replicas,
+        before.removing_replicas,
+    ):
+        if not before.is_reassigning or labelled == before:
+            return before
+        return one_step_on(before, labelled)
+    begun = with_replicas(labelled, replicas, adding, removing, electorate, rules)
+    return one_step_on(before, completed(begun, electorate, rules))

@@ -1,0 +1,155 @@
+"""Decisions about delegation tokens, as in Kafka's DelegationTokenControlManager (KIP-48, KIP-373).
+
+A broker finds the token that belongs to an HMAC, and checks the rights of its client. The decision
+checks only what may have changed since then. Time comes from the active controller, in the command.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from controller.decisions.decision import Decision
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import token_message
+from controller.metadata.rules import check_access_level, level_fault
+from controller.metadata.state import ClusterState, DelegationToken, DelegationTokenRemoved, Record
+from ottla.core.errors import ErrorCode, ProtocolError
+
+TOKENS_MAX: Final = 10_000
+"""Limit for the tokens of a cluster. Every controller and every broker stores all of them."""
+TIMESTAMP_MS_MAX: Final = 2**63 - 1
+
+
+def create_delegation_token(state: ClusterState, command: pb.CreateDelegationToken) -> Decision:
+    """The result contains the token.
+
+    UNSUPPORTED_VERSION, INVALID_REQUEST, DELEGATION_TOKEN_AUTHORIZATION_FAILED, POLICY_VIOLATION.
+    """
+    check_access_level(state)
+    if not (command.token_id and command.owner and command.requester):
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST, "a delegation token needs an id, an owner and a requester"
+        )
+    if command.groups and (fault := level_fault(state, 27, "tokens of users with groups need")):
+        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
+    for principal in (command.owner, command.requester):
+        if not state.admits(principal):
+            raise ProtocolError(
+                ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED, f"{principal} is cut off"
+            )
+    known = state.delegation_tokens.get(command.token_id)
+    if known is not None:  # the command is repeated
+        return Decision(_result(known))
+    times = command.times
+    removed: list[Record] = []
+    if len(state.delegation_tokens) >= TOKENS_MAX:
+        removed = _expired(state, times.timestamp_ms)
+        if len(state.delegation_tokens) - len(removed) >= TOKENS_MAX:
+            raise ProtocolError(
+                ErrorCode.POLICY_VIOLATION,
+                f"the cluster has {TOKENS_MAX} delegation tokens, which is the limit: expire some",
+            )
+    lifetime_ms = _at_most(times.lifetime_ms_max, command.lifetime_ms)
+    max_timestamp_ms = _sum(times.timestamp_ms, lifetime_ms)
+    token = DelegationToken(
+        command.token_id,
+        command.owner,
+        command.requester,
+        tuple(command.renewers),
+        issue_timestamp_ms=times.timestamp_ms,
+        expiry_timestamp_ms=min(max_timestamp_ms, _sum(times.timestamp_ms, times.renewal_ms_max)),
+        max_timestamp_ms=max_timestamp_ms,
+        groups=tuple(command.groups),
+    )
+    return Decision(_result(token), [*removed, token])
+
+
+def renew_delegation_token(state: ClusterState, command: pb.RenewDelegationToken) -> Decision:
+    """Move the expiry.
+
+    UNSUPPORTED_VERSION, DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_OWNER_MISMATCH,
+    DELEGATION_TOKEN_EXPIRED.
+    """
+    check_access_level(state)
+    token = _changeable(state, command)
+    _check_valid(token, command.times)
+    period_ms = _at_most(command.times.renewal_ms_max, command.period_ms)
+    return _expiring(token, _sum(command.times.timestamp_ms, period_ms))
+
+
+def expire_delegation_token(state: ClusterState, command: pb.ExpireDelegationToken) -> Decision:
+    """Set the expiry, or remove the token. The codes are those of `renew_delegation_token`.
+
+    The broker knew the token, so a missing token was removed a moment ago, perhaps by an earlier
+    attempt of the same request. To remove it again is a success.
+    """
+    check_access_level(state)
+    now_ms = command.times.timestamp_ms
+    if command.period_ms < 0:
+        removed = pb.DelegationTokenRecord(token_id=command.token_id, expiry_timestamp_ms=now_ms)
+        result = pb.Result(delegation_token=removed)
+        if command.token_id not in state.delegation_tokens:
+            return Decision(result)
+        return Decision(result, [DelegationTokenRemoved(_changeable(state, command).token_id)])
+    token = _changeable(state, command)
+    _check_valid(token, command.times)
+    return _expiring(token, _sum(now_ms, command.period_ms))
+
+
+def remove_expired_tokens(state: ClusterState, command: pb.RemoveExpiredTokens) -> Decision:
+    return Decision(pb.Result(), _expired(state, command.timestamp_ms))
+
+
+def _expired(state: ClusterState, timestamp_ms: int) -> list[Record]:
+    """The records that remove all expired tokens."""
+    return [
+        DelegationTokenRemoved(token.token_id)
+        for token in state.delegation_tokens.values()
+        if token.expired(timestamp_ms)
+    ]
+
+
+def _changeable(
+    state: ClusterState, command: pb.RenewDelegationToken | pb.ExpireDelegationToken
+) -> DelegationToken:
+    """The token, if the principal of the command may change it.
+
+    DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_OWNER_MISMATCH.
+    """
+    token = state.delegation_tokens.get(command.token_id)
+    if token is None:
+        raise ProtocolError(
+            ErrorCode.DELEGATION_TOKEN_NOT_FOUND, "there is no such delegation token"
+        )
+    if command.principal not in (token.owner, *token.renewers):
+        raise ProtocolError(
+            ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH,
+            f"{command.principal} is neither the owner nor a renewer of the delegation token",
+        )
+    return token
+
+
+def _check_valid(token: DelegationToken, times: pb.TokenTimes) -> None:
+    if token.expired(times.timestamp_ms):
+        raise ProtocolError(
+            ErrorCode.DELEGATION_TOKEN_EXPIRED, "the delegation token has expired: create another"
+        )
+
+
+def _expiring(token: DelegationToken, timestamp_ms: int) -> Decision:
+    """The decision that the token expires at this time, or at its end if that is earlier."""
+    changed = replace(token, expiry_timestamp_ms=min(token.max_timestamp_ms, timestamp_ms))
+    return Decision(_result(changed), [changed])
+
+
+def _result(token: DelegationToken) -> pb.Result:
+    return pb.Result(delegation_token=token_message(token))
+
+
+def _at_most(limit_ms: int, wanted_ms: int) -> int:
+    return min(limit_ms, wanted_ms) if wanted_ms > 0 else limit_ms
+
+
+def _sum(timestamp_ms: int, duration_ms: int) -> int:
+    return min(timestamp_ms + duration_ms, TIMESTAMP_MS_MAX)

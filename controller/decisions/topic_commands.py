@@ -1,0 +1,374 @@
+"""Decisions about topics: creating them and adding partitions.
+
+Messages with a capital letter begin with Kafka's words, because programs match them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from controller.decisions.decision import Decision, shown_ids
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.rules import is_internal_topic, newer_settings_fault, rules_of
+from controller.metadata.state import (
+    TOPIC,
+    ClusterState,
+    ConfigsChanged,
+    DeletedTopic,
+    PartitionMetadata,
+    Record,
+    TopicCreated,
+    TopicMetadata,
+    partition_records,
+)
+from controller.partitions.demotion import demoted_brokers, drained_brokers, possible_leaders
+from controller.partitions.placement import (
+    UsableBroker,
+    place_evenly,
+    place_replicas,
+    with_even_first_replicas,
+)
+from ottla.core.config_spec import shown
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import Uuid, topic_name_fault
+from ottla.core.topic_configs import topic_configs_fault
+
+PARTITIONS_MAX: Final = 10_000
+"""Limit for the new partitions of one command, as in Kafka. It bounds the work of one decision."""
+REPLICAS_MAX: Final = 32_767
+"""Kafka's replication factor has 16 bits."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Layout:
+    """Replicas of each new partition, leaders first."""
+
+    replicas: Sequence[tuple[int, ...]]
+
+    @property
+    def replication_factor(self) -> int:
+        return len(self.replicas[0])
+
+
+def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
+    """Create topics, with a result for each. The command contains the topic ids. If a topic with
+    the same name and id exists already, the same request was sent before, and it counts as created.
+
+    Codes of a topic: INVALID_TOPIC_EXCEPTION, TOPIC_ALREADY_EXISTS, INVALID_PARTITIONS,
+    INVALID_REPLICATION_FACTOR, INVALID_REPLICA_ASSIGNMENT, INVALID_CONFIG, POLICY_VIOLATION,
+    INVALID_REQUEST.
+    """
+    result = pb.Result()
+    records: list[Record] = []
+    names = TopicNames(state.topic_ids)
+    topic_ids: set[Uuid] = set()
+    first_epochs = first_leader_epochs(state)
+    budget = PARTITIONS_MAX
+    for number, wanted in enumerate(command.topics):
+        response = result.topics.add(name=wanted.name, topic_id=wanted.topic_id)
+        known = state.topics.get(wanted.topic_id)
+        if known is not None and known.name == wanted.name and not command.validate_only:
+            response.partition_count = len(known.partitions)
+            response.replication_factor = len(known.partitions[0].replicas)
+            continue
+        try:
+            names.check_new(wanted.name)
+            is_used = known is not None or wanted.topic_id in topic_ids
+            if len(wanted.topic_id) != 16 or is_used or wanted.topic_id in state.deleted_topics:
+                raise ProtocolError(ErrorCode.INVALID_REQUEST, "the topic needs a new topic id")
+            layout = _layout(state, command, wanted, command.placement_seed + number, budget)
+            fault = topic_configs_fault(wanted.configs) or newer_settings_fault(
+                state, TOPIC, wanted.configs
+            )
+            if fault is not None:
+                raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
+        except ProtocolError as error:
+            response.error_code = error.code
+            response.message = error.message or ""
+            continue
+        names.add(wanted.name)
+        topic_ids.add(wanted.topic_id)
+        budget -= len(layout.replicas)
+        response.partition_count = len(layout.replicas)
+        response.replication_factor = layout.replication_factor
+        if not command.validate_only:
+            records += _records_of_new_topic(
+                state, wanted, layout, first_epochs.get(wanted.name, 0)
+            )
+    return Decision(result, records)
+
+
+def first_leader_epochs(
+    state: ClusterState, undeleted: DeletedTopic | None = None
+) -> dict[str, int]:
+    """The leader epoch with which new partitions begin, by topic name, unless it is 0.
+
+    From level 29, they begin above the epochs of every other deleted topic of the same name.
+    librdkafka ignores a leader whose epoch is below the one that it has seen, even if the topic id
+    differs (its issue 4898). An equal epoch would make Java's consumer take the new log for the old
+    one, and skip its records.
+    """
+    epochs: dict[str, int] = {}
+    for topic in state.deleted_topics.values() if rules_of(state) >= 29 else ():
+        if topic is not undeleted:
+            epochs[topic.name] = max(topic.leader_epoch + 1, epochs.get(topic.name, 0))
+    return epochs
+
+
+def _records_of_new_topic(
+    state: ClusterState, wanted: pb.NewTopic, layout: _Layout, leader_epoch: int
+) -> Iterable[Record]:
+    yield TopicCreated(wanted.name, wanted.topic_id, is_internal_topic(state, wanted.name))
+    if wanted.configs:
+        yield ConfigsChanged(TOPIC, wanted.name, dict(wanted.configs))
+    yield from _records_of_new_partitions(state, wanted.topic_id, 0, layout.replicas, leader_epoch)
+
+
+def _records_of_new_partitions(
+    state: ClusterState,
+    topic_id: Uuid,
+    first: int,
+    layout: Sequence[tuple[int, ...]],
+    leader_epoch: int,
+) -> Iterable[Record]:
+    demoted = demoted_brokers(state)
+    yield from partition_records(
+        topic_id,
+        (
+            _new_partition(state, topic_id, first + offset, replicas, demoted, leader_epoch)
+            for offset, replicas in enumerate(layout)
+        ),
+    )
+
+
+class TopicNames:
+    """Names that are taken. '.' and '_' collide: metrics write both as '_' (Kafka's Topic)."""
+
+    def __init__(self, taken: Iterable[str]) -> None:
+        self._taken = set(taken)
+        self._shown: dict[str, str] | None = None
+
+    def check_new(self, name: str) -> None:
+        fault = topic_name_fault(name)
+        if fault is not None:
+            raise ProtocolError(
+                ErrorCode.INVALID_TOPIC_EXCEPTION, f"Topic name is invalid: '{name[:40]}': {fault}"
+            )
+        if name in self._taken:
+            raise ProtocolError(ErrorCode.TOPIC_ALREADY_EXISTS, f"Topic '{name}' already exists.")
+        if "." in name or "_" in name:
+            if self._shown is None:
+                self._shown = {other.replace(".", "_"): other for other in self._taken}
+            other = self._shown.get(name.replace(".", "_"))
+            if other is not None:
+                raise ProtocolError(
+                    ErrorCode.INVALID_TOPIC_EXCEPTION,
+                    f"Topic '{name}' collides with existing topic: {other}; '.' and '_' count as "
+                    "the same character, so choose another name",
+                )
+
+    def add(self, name: str) -> None:
+        self._taken.add(name)
+        if self._shown is not None:
+            self._shown[name.replace(".", "_")] = name
+
+
+def _layout(
+    state: ClusterState, command: pb.CreateTopics, wanted: pb.NewTopic, seed: int, budget: int
+) -> _Layout:
+    if wanted.assignments:
+        if wanted.partition_count != -1 or wanted.replication_factor != -1:
+            raise ProtocolError(
+                ErrorCode.INVALID_REQUEST,
+                "give either an assignment of replicas, or numbers of partitions and replicas",
+            )
+        _check_budget(len(wanted.assignments), budget)
+        return _Layout(_assigned(state, wanted.assignments, None))
+    count = wanted.partition_count
+    if count == -1:
+        count = command.default_partition_count
+    if count < 1:
+        raise ProtocolError(
+            ErrorCode.INVALID_PARTITIONS,
+            "Number of partitions was set to an invalid non-positive value. Ask for at least 1, or "
+            "for -1 to use the default value.",
+        )
+    _check_budget(count, budget)
+    factor = wanted.replication_factor
+    if factor == -1:
+        factor = command.default_replication_factor
+    if not 1 <= factor <= REPLICAS_MAX:
+        raise ProtocolError(
+            ErrorCode.INVALID_REPLICATION_FACTOR,
+            "Replication factor must be larger than 0, or -1 to use the default value.",
+        )
+    layout = _placed(state, (), count, factor, seed)
+    lacks_brokers = not all(map(state.is_active, layout[0]))
+    if lacks_brokers and is_internal_topic(state, wanted.name) and rules_of(state) >= 29:
+        # Otherwise a broker that is absent at the first use would never become a coordinator.
+        layout = with_even_first_replicas(layout)
+    return _Layout(layout)
+
+
+def _check_budget(count: int, budget: int) -> None:
+    if count > budget:
+        raise ProtocolError(
+            ErrorCode.POLICY_VIOLATION,
+            f"one request makes at most {PARTITIONS_MAX} partitions; make fewer, and add more "
+            "later",
+        )
+
+
+def _placed(
+    state: ClusterState, existing: Sequence[PartitionMetadata], count: int, factor: int, seed: int
+) -> list[tuple[int, ...]]:
+    """Drained brokers receive replicas only if the other brokers are too few."""
+    brokers = [UsableBroker(b.broker_id, b.rack, b.active) for b in state.brokers.values()]
+    drained = drained_brokers(state)
+    others = [broker for broker in brokers if broker.broker_id not in drained]
+    if len(others) >= factor and any(broker.live for broker in others):
+        brokers = others
+    if rules_of(state) < 29:
+        return place_replicas(
+            brokers,
+            first_partition=len(existing),
+            partition_count=count,
+            replication_factor=factor,
+            seed=seed,
+        )
+    return place_evenly(
+        brokers,
+        existing=[partition.target_replicas for partition in existing],
+        partition_count=count,
+        replication_factor=factor,
+        seed=seed,
+    )
+
+
+def _assigned(
+    state: ClusterState, assignments: Iterable[pb.ReplicaAssignment], factor: int | None
+) -> list[tuple[int, ...]]:
+    """Raises INVALID_REPLICA_ASSIGNMENT unless every partition has `factor` different registered
+    replicas, of which at least one is live."""
+    layout: list[tuple[int, ...]] = []
+    for assignment in assignments:
+        replicas = tuple(assignment.replicas)
+        if factor is None:
+            factor = len(replicas)
+        unknown = [broker_id for broker_id in replicas if broker_id not in state.brokers]
+        if not replicas:
+            fault = "a partition has no replicas"
+        elif len(set(replicas)) != len(replicas):
+            fault = f"{shown_ids(replicas)} names a broker twice"
+        elif len(replicas) != factor:
+            fault = f"{shown_ids(replicas)} has {len(replicas)} replicas, others have {factor}"
+        elif unknown:
+            fault = f"broker {unknown[0]} is not registered"
+        elif not any(state.is_active(broker_id) for broker_id in replicas):
+            fault = f"none of the brokers {shown_ids(replicas)} is live"
+        else:
+            layout.append(replicas)
+            continue
+        raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, fault)
+    return layout
+
+
+def _new_partition(
+    state: ClusterState,
+    topic_id: Uuid,
+    index: int,
+    replicas: tuple[int, ...],
+    demoted: frozenset[int],
+    leader_epoch: int,
+) -> PartitionMetadata:
+    isr = tuple(broker_id for broker_id in replicas if state.is_active(broker_id))
+    return PartitionMetadata(
+        topic_id, index, replicas, isr, possible_leaders(isr, demoted)[0], leader_epoch, 0
+    )
+
+
+def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Decision:
+    """Add partitions to topics. Codes of a topic: UNKNOWN_TOPIC_OR_PARTITION, INVALID_PARTITIONS,
+    POLICY_VIOLATION, INVALID_REPLICA_ASSIGNMENT, INVALID_REPLICATION_FACTOR, INVALID_REQUEST."""
+    names = [wanted.name for wanted in command.topics]
+    if len(set(names)) != len(names):
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, "the request names a topic twice")
+    result = pb.Result()
+    records: list[Record] = []
+    budget = PARTITIONS_MAX
+    first_epochs = first_leader_epochs(state) if names else {}
+    for number, wanted in enumerate(command.topics):
+        response = result.topics.add(name=wanted.name)
+        try:
+            topic = _topic_to_grow(state, wanted)
+            before = len(topic.partitions)
+            _check_budget(wanted.count - before, budget)
+            layout = _grown(state, topic, wanted, command.placement_seed + number)
+        except ProtocolError as error:
+            response.error_code = error.code
+            response.message = error.message or ""
+            continue
+        budget -= len(layout)
+        response.topic_id = topic.topic_id
+        response.partition_count = wanted.count
+        response.replication_factor = len(layout[0])
+        if not command.validate_only:
+            leader_epoch = first_epochs.get(topic.name, 0)
+            records += _records_of_new_partitions(
+                state, topic.topic_id, before, layout, leader_epoch
+            )
+    return Decision(result, records)
+
+
+def added_partitions(
+    state: ClusterState, topic: TopicMetadata, count: int, seed: int, budget: int
+) -> Iterable[Record]:
+    """The records of `count` more partitions. POLICY_VIOLATION if that exceeds `budget`."""
+    _check_budget(count, budget)
+    before = len(topic.partitions)
+    layout = _grown(state, topic, pb.NewPartitions(count=before + count), seed)
+    return _records_of_new_partitions(state, topic.topic_id, before, layout, leader_epoch=0)
+
+
+def _topic_to_grow(state: ClusterState, wanted: pb.NewPartitions) -> TopicMetadata:
+    topic = state.topic_named(wanted.name)
+    if topic is None:
+        raise ProtocolError(
+            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"no topic '{shown(wanted.name)}'"
+        )
+    if topic.internal:
+        raise ProtocolError(
+            ErrorCode.INVALID_PARTITIONS,
+            f"the partitions of '{wanted.name}' are fixed: they decide who coordinates a group",
+        )
+    before = len(topic.partitions)
+    if wanted.count == before:
+        raise ProtocolError(
+            ErrorCode.INVALID_PARTITIONS, f"Topic already has {before} partition(s)."
+        )
+    if wanted.count < before:
+        raise ProtocolError(
+            ErrorCode.INVALID_PARTITIONS,
+            f"The topic {wanted.name} currently has {before} partition(s); {wanted.count} would "
+            "not be an increase. A topic cannot shrink.",
+        )
+    state.check_writable(topic.topic_id, "its partitions")
+    return topic
+
+
+def _grown(
+    state: ClusterState, topic: TopicMetadata, wanted: pb.NewPartitions, seed: int
+) -> list[tuple[int, ...]]:
+    before = len(topic.partitions)
+    factor = len(topic.partitions[0].target_replicas)
+    if not wanted.assigned:
+        return _placed(state, topic.partitions, wanted.count - before, factor, seed)
+    if len(wanted.assignments) != wanted.count - before:
+        raise ProtocolError(
+            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+            f"Attempted to add {wanted.count - before} additional partition(s), but only "
+            f"{len(wanted.assignments)} assignment(s) were specified.",
+        )
+    return _assigned(state, wanted.assignments, factor)

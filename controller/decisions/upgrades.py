@@ -1,0 +1,89 @@
+"""Which nodes support a level of metadata.version (rules.py).
+
+A node reports its version and the range of levels that it supports when it registers, when it opens
+its session, and in the handshake between voters. The first release reports nothing, which means
+level 25. All checks here happen before a command is proposed, or outside the log, because voters of
+two releases must decide a committed command in the same way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from controller.decisions.decision import shown_ids
+from controller.generated import control_pb2 as pb
+from controller.metadata.rules import LEVEL_FIRST, LEVEL_MAX, LEVEL_MIN, RULES_FEATURE
+from ottla import __version__
+
+
+@dataclass(frozen=True, slots=True)
+class Software:
+    """The release of a node, and the range of levels that it supports, inclusive."""
+
+    version: str
+    level_min: int
+    level_max: int
+
+    @classmethod
+    def of(cls, message: pb.Software) -> Software:
+        """The release that a node reported. A node without a range of levels runs the first
+        release."""
+        if not message.level_max:
+            return FIRST_RELEASE
+        return cls(message.version, message.level_min, message.level_max)
+
+    def message(self) -> pb.Software:
+        return pb.Software(version=self.version, level_min=self.level_min, level_max=self.level_max)
+
+    def fault_at(self, level: int) -> str | None:
+        """Why this release cannot run in a cluster that has finalized `level`, and what to do."""
+        if level > self.level_max:
+            return (
+                f"this node runs Ottla {self.version}, which supports {RULES_FEATURE} up to "
+                f"{self.level_max}, but the cluster has finalized {level}: start this node with "
+                "the release that the other nodes run"
+            )
+        if level < self.level_min:
+            return (
+                f"this node runs Ottla {self.version}, which needs {RULES_FEATURE} "
+                f"{self.level_min}, but the cluster has {level}: start this node with the release "
+                "that the other nodes run, and finalize its level with 'ottla upgrade finalize'"
+            )
+        return None
+
+
+FIRST_RELEASE: Final = Software("0.1.0", LEVEL_MIN, LEVEL_FIRST)
+THIS_RELEASE: Final = Software(__version__, LEVEL_MIN, LEVEL_MAX)
+
+
+def finalize_fault(
+    level: int,
+    voters: Mapping[int, int | None],
+    brokers: Iterable[int],
+    sessions: Mapping[int, Software],
+) -> str | None:
+    """Which nodes prevent the cluster from finalizing `level`, and what to do; None if no node
+    does.
+
+    `voters` contains the highest level that each voter supports; None if it has not called this
+    controller. `brokers` contains all registered brokers. Those that run have a session.
+    """
+    behind = {node: top for node, top in voters.items() if top is not None and top < level}
+    behind |= {node: own.level_max for node, own in sessions.items() if own.level_max < level}
+    silent = {node for node, top in voters.items() if top is None}
+    silent |= {node for node in brokers if node not in sessions}
+    faults = []
+    if behind:
+        faults.append(
+            f"nodes {shown_ids(sorted(behind))} run a release that supports levels up to "
+            f"{min(behind.values())}: upgrade them"
+        )
+    if silent - behind.keys():
+        faults.append(
+            f"nodes {shown_ids(sorted(silent - behind.keys()))} are stopped or out of reach: start "
+            "them with this release, or remove those that are gone for good with 'ottla broker "
+            "unregister' and 'ottla quorum remove-voter'"
+        )
+    return f"{RULES_FEATURE} cannot be {level} yet; {'; '.join(faults)}" if faults else None

@@ -1,0 +1,128 @@
+"""Decisions about the SCRAM credentials of users (KIP-554).
+
+All changes of a user in one command succeed together, or none does, as in Kafka. A command may
+change each credential of a user once. Kafka's controller accepts only one change of a user, and so
+rejects a new password for both mechanisms in one request.
+"""
+
+from __future__ import annotations
+
+from typing import Final, TypeAlias
+
+from controller.decisions.bounds import check_count
+from controller.decisions.decision import Decision
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.codec import scram_credential_from_message
+from controller.metadata.rules import check_access_level
+from controller.metadata.state import (
+    ClusterState,
+    Record,
+    ScramCredentialChanged,
+    ScramCredentialRemoved,
+)
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.scram import ScramMechanism
+
+CREDENTIALS_MAX: Final = 100_000
+"""Limit for the credentials of a cluster. Every controller and every broker stores all of them."""
+NAME_CHARACTERS_MAX: Final = 255
+ITERATIONS_MIN: Final = 4096
+"""Also the number that Kafka's tools choose."""
+ITERATIONS_MAX: Final = 16384
+SALT_BYTES_MAX: Final = 1_024
+
+_Item: TypeAlias = pb.ScramCredentialRecord | pb.RemoveScramCredentialRecord
+_Records: TypeAlias = dict[ScramMechanism, Record]
+"""The changes of one user."""
+
+
+def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentials) -> Decision:
+    """Set and remove credentials. Every item of a user has the same result.
+
+    Codes of a user: UNACCEPTABLE_CREDENTIAL, UNSUPPORTED_SASL_MECHANISM, RESOURCE_NOT_FOUND,
+    DUPLICATE_RESOURCE if the command changes a credential twice. Of the command:
+    UNSUPPORTED_VERSION.
+    """
+    check_access_level(state)
+    by_user: dict[str, list[_Item]] = {}
+    items: list[_Item] = [*command.upsertions, *command.deletions]
+    for wanted in items:
+        by_user.setdefault(wanted.user, []).append(wanted)
+    records: list[Record] = []
+    errors: dict[str, ProtocolError] = {}
+    count = len(state.scram_credentials)
+    for user, own in by_user.items():
+        try:
+            changes = _changes(state, user, own)
+            count = _checked_count(state, user, changes, count)
+            records += changes.values()
+        except ProtocolError as error:
+            errors[user] = error
+    result = pb.Result()
+    for wanted in items:
+        response = result.items.add()
+        if (failed := errors.get(wanted.user)) is not None:
+            response.error_code, response.message = failed.code, failed.message or ""
+    return Decision(result, records)
+
+
+def check_alteration(command: pb.AlterScramCredentials) -> None:
+    """Raises POLICY_VIOLATION for more changes than one command may contain."""
+    check_count((*command.upsertions, *command.deletions), "credentials")
+
+
+def _changes(state: ClusterState, user: str, items: list[_Item]) -> _Records:
+    if not 1 <= len(user) <= NAME_CHARACTERS_MAX:
+        raise _unacceptable(f"the name of a user has 1 to {NAME_CHARACTERS_MAX} characters")
+    changes: _Records = {}
+    for wanted in items:
+        try:
+            mechanism = ScramMechanism(wanted.mechanism)
+        except ValueError:
+            raise ProtocolError(
+                ErrorCode.UNSUPPORTED_SASL_MECHANISM,
+                f"there is no SCRAM mechanism {wanted.mechanism}",
+            ) from None
+        if mechanism in changes:
+            raise ProtocolError(
+                ErrorCode.DUPLICATE_RESOURCE,
+                f"the request names {mechanism.sasl_name} of '{user}' more than once",
+            )
+        if isinstance(wanted, pb.ScramCredentialRecord):
+            _check_credential(wanted)
+            credential = scram_credential_from_message(wanted)
+            changes[mechanism] = ScramCredentialChanged(user, mechanism, credential)
+        elif (user, mechanism) in state.scram_credentials:
+            changes[mechanism] = ScramCredentialRemoved(user, mechanism)
+        else:
+            raise ProtocolError(
+                ErrorCode.RESOURCE_NOT_FOUND,
+                f"'{user}' has no {mechanism.sasl_name} credential",
+            )
+    return changes
+
+
+def _check_credential(wanted: pb.ScramCredentialRecord) -> None:
+    if not ITERATIONS_MIN <= wanted.iterations <= ITERATIONS_MAX:
+        raise _unacceptable(f"iterations must be between {ITERATIONS_MIN} and {ITERATIONS_MAX}")
+    if not (wanted.salt and wanted.stored_key and wanted.server_key):
+        raise _unacceptable("the salt or the salted password is empty")
+    if len(wanted.salt) > SALT_BYTES_MAX:
+        raise _unacceptable(f"a salt has at most {SALT_BYTES_MAX} bytes")
+
+
+def _checked_count(state: ClusterState, user: str, changes: _Records, before: int) -> int:
+    """The number of credentials after the changes of `user`, if it is allowed."""
+    after = before
+    for mechanism, change in changes.items():
+        if isinstance(change, ScramCredentialRemoved):
+            after -= 1
+        elif (user, mechanism) not in state.scram_credentials:
+            after += 1
+    if after > max(before, CREDENTIALS_MAX):
+        raise _unacceptable(f"the cluster has {CREDENTIALS_MAX} credentials, which is the limit")
+    return after
+
+
+def _unacceptable(why: str) -> ProtocolError:
+    return ProtocolError(ErrorCode.UNACCEPTABLE_CREDENTIAL, why)

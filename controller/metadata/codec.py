@@ -1,0 +1,664 @@
+"""Converts records and snapshots to and from protobuf (proto/metadata.proto).
+
+A snapshot is one `Snapshot` message. A snapshot of a newer release raises NewerFormat. Unknown
+kinds of records raise DecodeError, because an incomplete image is worse than none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import asdict, fields
+from typing import Any, Final, assert_never
+
+from google.protobuf.message import DecodeError as ProtobufError
+
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.goals import Goal, GoalKind, GoalState
+from controller.metadata.mirror_state import (
+    MirroredTopic,
+    MirroredTopicRemoved,
+    MirrorLink,
+    MirrorLinkRemoved,
+    MirrorSecurity,
+    MirrorState,
+)
+from controller.metadata.staging import RECORDS_PER_STEP, by_step
+from controller.metadata.state import (
+    Account,
+    AclAdded,
+    AclRemoved,
+    ArchiveFloor,
+    ArchiveHead,
+    BrokerRegistration,
+    BrokerUnregistered,
+    ClusterCreated,
+    ClusterState,
+    ConfigsChanged,
+    ControllerInOffice,
+    DelegationToken,
+    DelegationTokenRemoved,
+    DeletedPartitions,
+    DeletedTopic,
+    DeletedTopicForgotten,
+    Endpoint,
+    FeatureChanged,
+    HeldIn,
+    LogEnd,
+    MissedMarker,
+    MoveReason,
+    PartitionMetadata,
+    PartitionsChanged,
+    ProducerIdsAllocated,
+    QuotaEntity,
+    QuotasChanged,
+    Record,
+    Restore,
+    RestoreReleased,
+    ScramCredentialChanged,
+    ScramCredentialRemoved,
+    TopicCreated,
+    TopicRemoved,
+    Undeletion,
+)
+from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.errors import ConfigError, DecodeError
+from ottla.core.identifiers import Uuid
+from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.slicing import Steps, each, finish
+from storage.errors import NewerFormat
+
+FORMAT_VERSION: Final = 1
+"""If you raise it, also raise the version in controller/quorum/snapshot.py, which is checked
+first."""
+
+
+def partition_message(partition: PartitionMetadata, *, with_topic: bool) -> pb.PartitionRecord:
+    """`with_topic` is False inside a PartitionsRecord, which contains the topic id once."""
+    message = pb.PartitionRecord(topic_id=partition.topic_id if with_topic else b"")
+    _fill_partition(message, partition)
+    return message
+
+
+def _fill_partition(message: pb.PartitionRecord, partition: PartitionMetadata) -> None:
+    """Set all fields but the topic id. Touching an empty list costs as much as filling one."""
+    message.index = partition.index
+    message.replicas.extend(partition.replicas)
+    message.isr.extend(partition.isr)
+    if partition.leader_id is not None:
+        message.leader_id = partition.leader_id
+    message.leader_epoch = partition.leader_epoch
+    message.partition_epoch = partition.partition_epoch
+    if partition.elr or partition.last_known_elr:
+        message.elr.extend(partition.elr)
+        message.last_known_elr.extend(partition.last_known_elr)
+    for end in partition.log_ends:
+        message.log_ends.add(
+            broker_id=end.broker_id,
+            broker_epoch=end.broker_epoch,
+            last_epoch=end.last_epoch,
+            log_end_offset=end.log_end_offset,
+            is_unreadable=end.is_unreadable,
+        )
+    if partition.offline_replicas or partition.full_replicas:
+        message.offline_replicas.extend(partition.offline_replicas)
+        message.full_replicas.extend(partition.full_replicas)
+    if partition.is_reassigning:
+        message.adding_replicas.extend(partition.adding_replicas)
+        message.removing_replicas.extend(partition.removing_replicas)
+    for held in partition.held_in:
+        message.held_in.add(
+            broker_id=held.broker_id,
+            directory_id=held.directory_id,
+            marked_epochs=held.marked_epochs or (),
+            was_eligible=held.was_eligible,
+        )
+    if partition.unmatched_replicas:
+        message.unmatched_replicas.extend(partition.unmatched_replicas)
+    if partition.move_reason:
+        message.move_reason = partition.move_reason
+    if partition.last_leader_id is not None:
+        message.last_leader_id = partition.last_leader_id
+    if partition.move_rate is not None:
+        message.move_rate = partition.move_rate
+    if partition.given_up_replicas:
+        message.given_up_replicas.extend(partition.given_up_replicas)
+
+
+_MOVE_REASONS = tuple(MoveReason)
+
+
+def partition_from_message(
+    message: pb.PartitionRecord, topic_id: Uuid | None = None
+) -> PartitionMetadata:
+    """If `topic_id` is given, it replaces that of the message."""
+    # Slices are faster: each iteration over a repeated field ends with a formatted IndexError.
+    return PartitionMetadata(
+        message.topic_id if topic_id is None else topic_id,
+        message.index,
+        tuple(message.replicas[:]),
+        tuple(message.isr[:]),
+        message.leader_id if message.HasField("leader_id") else None,
+        message.leader_epoch,
+        message.partition_epoch,
+        tuple(message.elr[:]),
+        tuple(message.last_known_elr[:]),
+        tuple(map(_log_end_from_message, message.log_ends[:])),
+        tuple(message.offline_replicas[:]),
+        tuple(message.full_replicas[:]),
+        tuple(message.adding_replicas[:]),
+        tuple(message.removing_replicas[:]),
+        tuple(map(_held_in_from_message, message.held_in[:])),
+        tuple(message.unmatched_replicas[:]),
+        _MOVE_REASONS[message.move_reason],
+        message.last_leader_id if message.HasField("last_leader_id") else None,
+        message.move_rate or None,
+        tuple(message.given_up_replicas[:]),
+    )
+
+
+def _log_end_from_message(end: pb.LogEnd) -> LogEnd:
+    return LogEnd(
+        end.broker_id, end.broker_epoch, end.last_epoch, end.log_end_offset, end.is_unreadable
+    )
+
+
+def _held_in_from_message(message: pb.HeldIn) -> HeldIn:
+    epochs = (
+        (message.marked_epochs[0], message.marked_epochs[-1]) if message.marked_epochs else None
+    )
+    return HeldIn(message.broker_id, message.directory_id, epochs, message.was_eligible)
+
+
+def endpoint_messages(endpoints: Iterable[Endpoint]) -> list[pb.Endpoint]:
+    return [
+        pb.Endpoint(name=e.name, host=e.host, port=e.port, security_protocol=e.security_protocol)
+        for e in endpoints
+    ]
+
+
+def endpoints_from_messages(messages: Iterable[pb.Endpoint]) -> tuple[Endpoint, ...]:
+    return tuple(Endpoint(m.name, m.host, m.port, m.security_protocol) for m in messages)
+
+
+def quota_entity_message(entity: QuotaEntity) -> list[pb.QuotaEntityPart]:
+    return [pb.QuotaEntityPart(type=kind, name=name) for kind, name in entity]
+
+
+def quota_entity_from_message(parts: Iterable[pb.QuotaEntityPart]) -> QuotaEntity:
+    return tuple((part.type, part.name if part.HasField("name") else None) for part in parts)
+
+
+def acl_message(acl: Acl) -> pb.Acl:
+    return pb.Acl(
+        resource_type=acl.resource,
+        pattern_type=acl.pattern,
+        resource_name=acl.name,
+        principal=acl.principal,
+        host=acl.host,
+        operation=acl.operation,
+        permission=acl.permission,
+    )
+
+
+def acl_from_message(message: pb.Acl) -> Acl:
+    """Raises ValueError for a type, an operation or a permission that this release lacks."""
+    return Acl(
+        ResourceType(message.resource_type),
+        PatternType(message.pattern_type),
+        message.resource_name,
+        message.principal,
+        message.host,
+        Operation(message.operation),
+        AclPermission(message.permission),
+    )
+
+
+def acl_filter_message(wanted: AclFilter) -> pb.AclFilter:
+    return pb.AclFilter(
+        resource_type=wanted.resource,
+        pattern_type=wanted.pattern,
+        resource_name=wanted.name,
+        principal=wanted.principal,
+        host=wanted.host,
+        operation=wanted.operation,
+        permission=wanted.permission,
+    )
+
+
+def acl_filter_from_message(message: pb.AclFilter) -> AclFilter:
+    """Raises ValueError as `acl_from_message` does."""
+    return AclFilter(
+        ResourceType(message.resource_type),
+        PatternType(message.pattern_type),
+        message.resource_name if message.HasField("resource_name") else None,
+        message.principal if message.HasField("principal") else None,
+        message.host if message.HasField("host") else None,
+        Operation(message.operation),
+        AclPermission(message.permission),
+    )
+
+
+def scram_credential_message(
+    user: str, mechanism: int, credential: ScramCredential
+) -> pb.ScramCredentialRecord:
+    return pb.ScramCredentialRecord(
+        user=user,
+        mechanism=mechanism,
+        salt=credential.salt,
+        stored_key=credential.stored_key,
+        server_key=credential.server_key,
+        iterations=credential.iterations,
+    )
+
+
+def scram_credential_from_message(message: pb.ScramCredentialRecord) -> ScramCredential:
+    return ScramCredential(message.salt, message.stored_key, message.server_key, message.iterations)
+
+
+def token_message(token: DelegationToken) -> pb.DelegationTokenRecord:
+    return pb.DelegationTokenRecord(
+        token_id=token.token_id,
+        owner=token.owner,
+        requester=token.requester,
+        renewers=token.renewers,
+        issue_timestamp_ms=token.issue_timestamp_ms,
+        expiry_timestamp_ms=token.expiry_timestamp_ms,
+        max_timestamp_ms=token.max_timestamp_ms,
+        groups=token.groups,
+    )
+
+
+def token_from_message(message: pb.DelegationTokenRecord) -> DelegationToken:
+    return DelegationToken(
+        message.token_id,
+        message.owner,
+        message.requester,
+        tuple(message.renewers),
+        message.issue_timestamp_ms,
+        message.expiry_timestamp_ms,
+        message.max_timestamp_ms,
+        tuple(message.groups),
+    )
+
+
+def missed_marker_message(marker: MissedMarker) -> pb.MissedMarker:
+    return pb.MissedMarker(**asdict(marker))
+
+
+def missed_marker_from_message(message: pb.MissedMarker) -> MissedMarker:
+    return MissedMarker(*(getattr(message, field.name) for field in fields(MissedMarker)))
+
+
+def _fields(kind: type[Any], source: object) -> dict[str, Any]:
+    """The values that `source` has for the fields of a dataclass."""
+    return {field.name: getattr(source, field.name) for field in fields(kind)}
+
+
+def mirror_link_message(link: MirrorLink) -> pb.MirrorLink:
+    return pb.MirrorLink(**asdict(link))
+
+
+def mirror_link_from_message(message: pb.MirrorLink) -> MirrorLink:
+    values = _fields(MirrorLink, message)
+    for name in ("bootstrap", "topics", "excluded_topics", "groups", "excluded_groups"):
+        values[name] = tuple(values[name])
+    security = MirrorSecurity(**_fields(MirrorSecurity, message.security))
+    values.update(security=security, notes=dict(message.notes))
+    return MirrorLink(**values)
+
+
+def mirrored_topic_message(topic: MirroredTopic) -> pb.MirroredTopic:
+    return pb.MirroredTopic(**_fields(MirroredTopic, topic))
+
+
+def mirrored_topic_from_message(message: pb.MirroredTopic) -> MirroredTopic:
+    values = _fields(MirroredTopic, message)
+    values.update(state=MirrorState(message.state), notes=dict(message.notes))
+    return MirroredTopic(**values)
+
+
+def goal_message(goal: Goal) -> pb.Goal:
+    return pb.Goal(**_fields(Goal, goal))
+
+
+def goal_from_message(message: pb.Goal) -> Goal:
+    return Goal(
+        GoalKind(message.kind),
+        message.broker_id if message.HasField("broker_id") else None,
+        message.topic_id or None,
+        message.replication_factor or None,
+        message.rate or None,
+        GoalState(message.state),
+    )
+
+
+def record_message(record: Record) -> pb.Record:
+    match record:
+        case PartitionsChanged(topic_id, partitions):
+            message = pb.Record(partitions=pb.PartitionsRecord(topic_id=topic_id))
+            add = message.partitions.partitions.add
+            for partition in partitions:
+                _fill_partition(add(), partition)
+            return message
+        case BrokerRegistration():
+            return pb.Record(broker=_broker_message(record))
+        case BrokerUnregistered(broker_id):
+            return pb.Record(remove_broker=pb.RemoveBrokerRecord(broker_id=broker_id))
+        case TopicCreated(name, topic_id, internal, count):
+            return pb.Record(
+                topic=pb.TopicRecord(
+                    name=name, topic_id=topic_id, internal=internal, undeleted_partition_count=count
+                )
+            )
+        case DeletedTopic():
+            return pb.Record(deleted_topic=_deleted_topic_message(record))
+        case DeletedPartitions(topic_id, partitions):
+            message = pb.Record(deleted_partitions=pb.PartitionsRecord(topic_id=topic_id))
+            for partition in partitions:
+                _fill_partition(message.deleted_partitions.partitions.add(), partition)
+            return message
+        case MissedMarker():
+            return pb.Record(missed_marker=missed_marker_message(record))
+        case DeletedTopicForgotten(topic_id):
+            return pb.Record(forget_deleted_topic=pb.RemoveTopicRecord(topic_id=topic_id))
+        case TopicRemoved(topic_id):
+            return pb.Record(remove_topic=pb.RemoveTopicRecord(topic_id=topic_id))
+        case ConfigsChanged(resource_type, resource_name, values):
+            return pb.Record(
+                config=pb.ConfigRecord(
+                    resource_type=resource_type, resource_name=resource_name, values=values
+                )
+            )
+        case FeatureChanged(name, level):
+            return pb.Record(feature=pb.FeatureRecord(name=name, level=level))
+        case QuotasChanged(entity, values):
+            return pb.Record(
+                quota=pb.QuotaRecord(entity=quota_entity_message(entity), values=values)
+            )
+        case ScramCredentialChanged(user, mechanism, credential):
+            return pb.Record(scram_credential=scram_credential_message(user, mechanism, credential))
+        case ScramCredentialRemoved(user, mechanism):
+            return pb.Record(
+                remove_scram_credential=pb.RemoveScramCredentialRecord(
+                    user=user, mechanism=mechanism
+                )
+            )
+        case Account():
+            return pb.Record(
+                account=pb.Account(
+                    principal=record.principal,
+                    groups=sorted(record.groups),
+                    is_blocked=record.is_blocked,
+                    cut_off_timestamp_ms=record.cut_off_timestamp_ms,
+                )
+            )
+        case AclAdded(acl):
+            return pb.Record(acl=pb.AclRecord(acl=acl_message(acl)))
+        case AclRemoved(acl):
+            return pb.Record(remove_acl=pb.RemoveAclRecord(acl=acl_message(acl)))
+        case DelegationToken():
+            return pb.Record(delegation_token=token_message(record))
+        case DelegationTokenRemoved(token_id):
+            return pb.Record(
+                remove_delegation_token=pb.RemoveDelegationTokenRecord(token_id=token_id)
+            )
+        case ProducerIdsAllocated(next_producer_id):
+            return pb.Record(producer_ids=pb.ProducerIdsRecord(next_producer_id=next_producer_id))
+        case ArchiveHead():
+            return pb.Record(archive_head=pb.ArchiveHead(**asdict(record)))
+        case ArchiveFloor(topic_id, index, offset):
+            return pb.Record(
+                archive_floor=pb.ArchiveFloor(topic_id=topic_id, index=index, offset=offset)
+            )
+        case Restore():
+            return pb.Record(restore=pb.Restore(**asdict(record)))
+        case RestoreReleased(topic_id):
+            return pb.Record(release_restore=pb.RemoveTopicRecord(topic_id=topic_id))
+        case MirrorLink():
+            return pb.Record(mirror_link=mirror_link_message(record))
+        case MirrorLinkRemoved(name):
+            return pb.Record(remove_mirror_link=pb.DeleteMirrorLink(name=name))
+        case Goal():
+            return pb.Record(goal=goal_message(record))
+        case MirroredTopic():
+            return pb.Record(mirrored_topic=mirrored_topic_message(record))
+        case MirroredTopicRemoved(topic_id):
+            return pb.Record(remove_mirrored_topic=pb.RemoveTopicRecord(topic_id=topic_id))
+        case ControllerInOffice():
+            return pb.Record(
+                controller=pb.ControllerRecord(
+                    controller_id=record.controller_id,
+                    controller_epoch=record.controller_epoch,
+                    default_min_insync_replicas=record.default_min_insync_replicas,
+                    default_unclean_leader_election=record.default_unclean_election,
+                )
+            )
+        case ClusterCreated(cluster_id):
+            return pb.Record(cluster=pb.ClusterRecord(cluster_id=cluster_id))
+        case _:
+            assert_never(record)
+
+
+def record_from_message(message: pb.Record) -> Record:
+    """Raises DecodeError for a kind that this version does not know."""
+    match message.WhichOneof("kind"):
+        case "partitions":
+            return PartitionsChanged(*finish(_decode_partitions(message.partitions)))
+        case "broker":
+            return _broker_from_message(message.broker)
+        case "remove_broker":
+            return BrokerUnregistered(message.remove_broker.broker_id)
+        case "topic":
+            topic = message.topic
+            return TopicCreated(
+                topic.name, topic.topic_id, topic.internal, topic.undeleted_partition_count
+            )
+        case "deleted_topic":
+            return _deleted_topic_from_message(message.deleted_topic)
+        case "deleted_partitions":
+            return DeletedPartitions(*finish(_decode_partitions(message.deleted_partitions)))
+        case "missed_marker":
+            return missed_marker_from_message(message.missed_marker)
+        case "forget_deleted_topic":
+            return DeletedTopicForgotten(message.forget_deleted_topic.topic_id)
+        case "remove_topic":
+            return TopicRemoved(message.remove_topic.topic_id)
+        case "config":
+            return ConfigsChanged(
+                message.config.resource_type,
+                message.config.resource_name,
+                dict(message.config.values),
+            )
+        case "feature":
+            return FeatureChanged(message.feature.name, message.feature.level)
+        case "quota":
+            return QuotasChanged(
+                quota_entity_from_message(message.quota.entity), dict(message.quota.values)
+            )
+        case "scram_credential":
+            return ScramCredentialChanged(
+                message.scram_credential.user,
+                ScramMechanism(message.scram_credential.mechanism),
+                scram_credential_from_message(message.scram_credential),
+            )
+        case "remove_scram_credential":
+            removed = message.remove_scram_credential
+            return ScramCredentialRemoved(removed.user, ScramMechanism(removed.mechanism))
+        case "account":
+            account = message.account
+            return Account(
+                account.principal,
+                frozenset(account.groups),
+                account.is_blocked,
+                account.cut_off_timestamp_ms,
+            )
+        case "acl":
+            return AclAdded(acl_from_message(message.acl.acl))
+        case "remove_acl":
+            return AclRemoved(acl_from_message(message.remove_acl.acl))
+        case "delegation_token":
+            return token_from_message(message.delegation_token)
+        case "remove_delegation_token":
+            return DelegationTokenRemoved(message.remove_delegation_token.token_id)
+        case "producer_ids":
+            return ProducerIdsAllocated(message.producer_ids.next_producer_id)
+        case "archive_head":
+            return ArchiveHead(message.archive_head.generation, message.archive_head.manifest_key)
+        case "archive_floor":
+            floor = message.archive_floor
+            return ArchiveFloor(floor.topic_id, floor.index, floor.offset)
+        case "restore":
+            return Restore(*(getattr(message.restore, field.name) for field in fields(Restore)))
+        case "release_restore":
+            return RestoreReleased(message.release_restore.topic_id)
+        case "mirror_link":
+            return mirror_link_from_message(message.mirror_link)
+        case "remove_mirror_link":
+            return MirrorLinkRemoved(message.remove_mirror_link.name)
+        case "goal":
+            return goal_from_message(message.goal)
+        case "mirrored_topic":
+            return mirrored_topic_from_message(message.mirrored_topic)
+        case "remove_mirrored_topic":
+            return MirroredTopicRemoved(message.remove_mirrored_topic.topic_id)
+        case "controller":
+            return ControllerInOffice(
+                message.controller.controller_id,
+                message.controller.controller_epoch,
+                message.controller.default_min_insync_replicas,
+                message.controller.default_unclean_leader_election,
+            )
+        case "cluster":
+            return ClusterCreated(message.cluster.cluster_id)
+        case None:
+            raise DecodeError("a metadata record of an unknown kind; a newer version wrote it")
+
+
+def decode_records(messages: Iterable[pb.Record], records: list[Record]) -> Steps[None]:
+    """Append the records of `messages` to `records`. Raises as `record_from_message` does."""
+    decoded = 0
+    for message in messages:
+        if decoded >= RECORDS_PER_STEP:
+            yield
+            decoded = 0
+        kind = message.WhichOneof("kind")
+        if kind in ("partitions", "deleted_partitions"):
+            topic_id, partitions = yield from _decode_partitions(getattr(message, kind))
+            record_type = PartitionsChanged if kind == "partitions" else DeletedPartitions
+            records.append(record_type(topic_id, partitions))
+            decoded += len(partitions)
+        else:
+            records.append(record_from_message(message))
+        decoded += 1
+
+
+def encode_snapshot(state: ClusterState, offset: int) -> bytes:
+    """`offset` is the index of the last command that changed the state."""
+    # Protobuf holds the interpreter's lock during a call. Joined messages are read as one.
+    parts = [pb.Snapshot(offset=offset).SerializeToString()]
+    for records in by_step(state.to_records()):
+        parts.append(pb.Snapshot(records=map(record_message, records)).SerializeToString())
+    parts.append(pb.Snapshot(format_version=FORMAT_VERSION).SerializeToString())
+    return b"".join(parts)
+
+
+def decode_snapshot(data: bytes) -> tuple[ClusterState, int]:
+    """Returns (state, offset). Raises DecodeError if `data` is damaged or no snapshot, and
+    ConfigError if a newer release wrote it."""
+    try:
+        message = pb.Snapshot.FromString(data)
+    except ProtobufError as error:
+        raise DecodeError(f"not a snapshot of the metadata: {error}") from error
+    if message.format_version > FORMAT_VERSION:
+        raise NewerFormat("the metadata in the snapshot", message.format_version, FORMAT_VERSION)
+    if message.format_version != FORMAT_VERSION:
+        raise DecodeError(f"a snapshot has no format version {message.format_version}")
+    state = ClusterState()
+    for record in message.records:
+        if record.WhichOneof("kind") is None:
+            raise ConfigError(
+                "the snapshot holds metadata of a kind that this release of Ottla does not know: a "
+                "newer release wrote it; start this node with that release"
+            )
+        state.replay(record_from_message(record))
+    return state, message.offset
+
+
+def _decode_partitions(
+    message: pb.PartitionsRecord,
+) -> Steps[tuple[Uuid, tuple[PartitionMetadata, ...]]]:
+    topic_id = message.topic_id
+    partitions: list[PartitionMetadata] = []
+    yield from each(
+        message.partitions,
+        lambda one: partitions.append(partition_from_message(one, topic_id)),
+        RECORDS_PER_STEP,
+    )
+    return topic_id, tuple(partitions)
+
+
+def _deleted_topic_message(topic: DeletedTopic) -> pb.DeletedTopicRecord:
+    message = pb.DeletedTopicRecord(
+        topic_id=topic.topic_id,
+        name=topic.name,
+        broker_ids=topic.broker_ids,
+        leader_epoch=topic.leader_epoch,
+    )
+    if (undeletion := topic.undeletion) is not None:
+        message.undeletion.deleted_timestamp_ms = undeletion.deleted_timestamp_ms
+        message.undeletion.until_timestamp_ms = undeletion.until_timestamp_ms
+        message.undeletion.configs.update(undeletion.configs)
+        message.undeletion.lost_data.extend(undeletion.lost_data)
+    return message
+
+
+def _deleted_topic_from_message(message: pb.DeletedTopicRecord) -> DeletedTopic:
+    undeletion = None
+    if message.HasField("undeletion"):
+        undeletion = Undeletion(
+            message.undeletion.deleted_timestamp_ms,
+            message.undeletion.until_timestamp_ms,
+            dict(message.undeletion.configs),
+            tuple(message.undeletion.lost_data),
+        )
+    return DeletedTopic(
+        message.topic_id,
+        message.name,
+        tuple(message.broker_ids[:]),
+        undeletion,
+        message.leader_epoch,
+    )
+
+
+def _broker_message(broker: BrokerRegistration) -> pb.BrokerRecord:
+    return pb.BrokerRecord(
+        broker_id=broker.broker_id,
+        broker_epoch=broker.broker_epoch,
+        incarnation_id=broker.incarnation_id,
+        endpoints=endpoint_messages(broker.endpoints),
+        internal_host=broker.internal_host,
+        internal_port=broker.internal_port,
+        rack=broker.rack,
+        fenced=broker.fenced,
+        in_controlled_shutdown=broker.in_controlled_shutdown,
+        directory_ids=broker.directory_ids,
+        marked_epoch=broker.marked_epoch,
+        awaits_fill=broker.awaits_fill,
+    )
+
+
+def _broker_from_message(message: pb.BrokerRecord) -> BrokerRegistration:
+    return BrokerRegistration(
+        message.broker_id,
+        message.broker_epoch,
+        message.incarnation_id,
+        endpoints_from_messages(message.endpoints),
+        message.internal_host,
+        message.internal_port,
+        message.rack if message.HasField("rack") else None,
+        message.fenced,
+        message.in_controlled_shutdown,
+        tuple(message.directory_ids),
+        message.marked_epoch,
+        message.awaits_fill,
+    )

@@ -1,0 +1,89 @@
+"""Applies a large change of the metadata in steps, so that the event loop serves others meanwhile.
+
+Nobody sees half of a change: its records are replayed on a copy of the state, and the state then
+adopts the contents of that copy at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+from controller.metadata.state import (
+    ClusterState,
+    DeletedPartitions,
+    DeletedTopic,
+    DeletedTopicForgotten,
+    PartitionsChanged,
+    Record,
+    TopicRemoved,
+)
+from ottla.core.slicing import Steps, finish
+
+RECORDS_PER_STEP: Final = 250
+PARTITIONS_PER_WEIGHT: Final = 4
+"""So many partitions in a record cost as much as a record without partitions."""
+OBJECTS_PER_STEP: Final = 4_000
+"""For work that only copies, tests or frees each object."""
+
+
+def weight(record: Record) -> int:
+    """The cost of a record, in records without partitions."""
+    if isinstance(record, PartitionsChanged | DeletedPartitions):
+        return 1 + len(record.partitions) // PARTITIONS_PER_WEIGHT
+    return 1
+
+
+def by_step(records: Iterable[Record]) -> Iterator[list[Record]]:
+    """The records in parts of one step each."""
+    part: list[Record] = []
+    total = 0
+    for record in records:
+        part.append(record)
+        total += weight(record)
+        if total >= RECORDS_PER_STEP:
+            yield part
+            part, total = [], 0
+    if part:
+        yield part
+
+
+def replay(
+    state: ClusterState,
+    records: Iterable[Record],
+    note: Callable[[Record, ClusterState], None] = lambda record, before: None,
+) -> Steps[None]:
+    """Replay records on a state that nobody else reads. `note` sees each of them before."""
+    for number, part in enumerate(by_step(records)):
+        if number:
+            yield
+        for record in part:
+            note(record, state)
+            state.replay(record)
+
+
+def replay_at_once(
+    state: ClusterState, records: Sequence[Record], note: Callable[[Record, ClusterState], None]
+) -> Steps[None]:
+    """Replay records so that `state` changes in the last step."""
+    if _is_small(state, records):
+        finish(replay(state, records, note))
+        return
+    staged = state.copy()
+    yield
+    yield from replay(staged, records, note)
+    state.adopt(staged)
+
+
+def _is_small(state: ClusterState, records: Sequence[Record]) -> bool:
+    if len(records) > RECORDS_PER_STEP:
+        return False
+    freed = 0
+    for record in records:
+        if isinstance(record, TopicRemoved) and record.topic_id in state.topics:
+            freed += len(state.topics[record.topic_id].partitions)
+        elif isinstance(record, PartitionsChanged):
+            freed += len(record.partitions)
+        elif isinstance(record, DeletedTopic | DeletedTopicForgotten):
+            freed += len(state.deleted_partitions.get(record.topic_id, ()))
+    return freed <= OBJECTS_PER_STEP

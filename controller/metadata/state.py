@@ -1,0 +1,998 @@
+"""The state of the cluster: brokers, topics, partitions, configurations, producer ids.
+
+On a controller it is the outcome of the metadata log. On a broker it is the image of the cluster.
+In both, `replay` is the only mutator. It applies a *record*, which contains the whole new value of
+one thing. Records never change, so images can share them.
+
+Invariants of every partition (tests/property/test_cluster_state.py checks them):
+    leader_id is None or in isr; isr, elr and last_known_elr are disjoint parts of replicas
+    isr members are registered, unfenced and not shutting down
+    elr is empty when |isr| >= required_in_sync(min.insync.replicas)  (KIP-966)
+    adding_replicas and removing_replicas are parts of replicas, not all of it; below level 29 they
+    are disjoint, and while there are any, not all target replicas are in the isr
+    last_leader_id is None, or a replica of a partition without a leader
+    move_reason is NONE and move_rate is None without a reassignment
+    offline_replicas are in neither isr nor elr
+    held_in and unmatched_replicas name only replicas outside the isr
+    full_replicas are in isr only if all isr members are full
+    leader_epoch never falls; partition_epoch rises with every change
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Final, TypeAlias, assert_never
+
+from controller.metadata.goals import Goal, GoalKey, GoalState, topic_goal_key
+from controller.metadata.mirror_state import (
+    MirroredTopic,
+    MirroredTopicRemoved,
+    MirrorLink,
+    MirrorLinkRemoved,
+    MirrorState,
+)
+from ottla.core.acls import Acl
+from ottla.core.checks import check
+from ottla.core.identifiers import Uuid
+from ottla.core.scram import ScramCredential, ScramMechanism
+from storage.runtime.interpreter import untrack
+
+TOPIC: Final = "topic"
+BROKER: Final = "broker"
+"""The resource name is the broker id in decimal. ALL_BROKERS sets defaults for all brokers."""
+GROUP: Final = "group"
+CLIENT_METRICS: Final = "client-metrics"
+"""The resource name is that of the subscription (KIP-714)."""
+ALL_BROKERS: Final = ""
+MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
+UNCLEAN_LEADER_ELECTION: Final = "unclean.leader.election.enable"
+PARTITIONS_PER_RECORD: Final = 1000
+REPLICAS_PER_RECORD: Final = 30_000
+"""Total for all partitions of a record, unless a single partition has more. A record then has at
+most 3 MB."""
+SHARE_STATE_TOPIC: Final = "__share_group_state"
+INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", SHARE_STATE_TOPIC})
+
+
+QuotaEntity: TypeAlias = tuple[tuple[str, str | None], ...]
+"""The entity that a quota applies to: (type, name) in the order of the types, `USER` and
+`CLIENT_ID`, or `IP` alone. The name None means all entities without their own quota."""
+
+
+class _Numerous:
+    """A value of which there can be 100,000. The garbage collector does not visit it."""
+
+    __slots__ = ()
+
+    def __post_init__(self) -> None:
+        untrack(self)
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """Where clients of one listener connect; `security_protocol` is that of Kafka: PLAINTEXT,
+    SSL, SASL_PLAINTEXT or SASL_SSL."""
+
+    name: str
+    host: str
+    port: int
+    security_protocol: str
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerRegistration:
+    """One incarnation of a broker. Also the record that registers or changes it."""
+
+    broker_id: int
+    broker_epoch: int
+    """The index of the registration in the metadata log. It rises with every incarnation."""
+    incarnation_id: Uuid
+    endpoints: tuple[Endpoint, ...]
+    internal_host: str
+    internal_port: int
+    rack: str | None
+    fenced: bool
+    in_controlled_shutdown: bool
+    directory_ids: tuple[Uuid, ...]
+    marked_epoch: int = 0
+    """The marks of these directories have at least this broker epoch. 0 below level 27."""
+    awaits_fill: bool = False
+    """The broker joined a cluster with topics, or healing replaced its replicas."""
+
+    @property
+    def active(self) -> bool:
+        """Whether the broker may lead and be in sync."""
+        return not (self.fenced or self.in_controlled_shutdown)
+
+
+@dataclass(frozen=True, slots=True)
+class LogEnd:
+    """The end of a partition's log, as one incarnation of a broker reported it."""
+
+    broker_id: int
+    broker_epoch: int
+    last_epoch: int
+    """Leader epoch of the last batch, -1 for an empty log."""
+    log_end_offset: int
+    is_unreadable: bool = False
+    """The log is damaged and cannot be opened, so its end is unknown. From level 29 on."""
+
+
+@dataclass(frozen=True, slots=True)
+class HeldIn:
+    """A log directory in which a replica may be (missing_directories.py)."""
+
+    broker_id: int
+    directory_id: Uuid
+    marked_epochs: tuple[int, int] | None = None
+    """If the directory is missing: the range of its mark's broker epoch, inclusive."""
+    was_eligible: bool = False
+    """The replica had all committed records, and its broker has used no such directory since."""
+
+    @property
+    def is_missing(self) -> bool:
+        return self.marked_epochs is not None
+
+
+class MoveReason(IntEnum):
+    """Why the active controller reassigns a partition. The numbers are stored."""
+
+    NONE = 0
+    REPLACE = 1
+    FILL = 2
+    DRAIN = 3
+    REQUESTED_FILL = 4
+    FACTOR = 5
+    REBALANCE = 6
+
+    @property
+    def is_of_healing(self) -> bool:
+        return self in (MoveReason.REPLACE, MoveReason.FILL)
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionMetadata(_Numerous):
+    """One partition. All replicas are broker ids."""
+
+    topic_id: Uuid
+    index: int
+    replicas: tuple[int, ...]
+    isr: tuple[int, ...]
+    leader_id: int | None
+    leader_epoch: int
+    partition_epoch: int
+    elr: tuple[int, ...] = ()
+    """Replicas that are not in sync but have everything below the high watermark (KIP-966)."""
+    last_known_elr: tuple[int, ...] = ()
+    """Replicas that were in sync or eligible when the high watermark stood still, and may have lost
+    data."""
+    log_ends: tuple[LogEnd, ...] = ()
+    """Reports of last-known members. Empty unless isr and elr are empty."""
+    offline_replicas: tuple[int, ...] = ()
+    """Replicas that their brokers cannot serve. They may neither lead nor be in sync."""
+    full_replicas: tuple[int, ...] = ()
+    """Replicas that accept no appends because the disk is full. They lead only if all others are
+    full."""
+    adding_replicas: tuple[int, ...] = ()
+    """During a reassignment, the replicas that it adds (KIP-455)."""
+    removing_replicas: tuple[int, ...] = ()
+    """During a reassignment, the replicas that it removes (removal_commands.py)."""
+    held_in: tuple[HeldIn, ...] = ()
+    """The former directories of replicas whose broker lacks one of them (SAFETY.md, rule 21)."""
+    unmatched_replicas: tuple[int, ...] = ()
+    """Replicas that were not in sync since an election that may have lost records. They keep their
+    whole log if the leader lacks any part of it (SAFETY.md, rule 22)."""
+    move_reason: MoveReason = MoveReason.NONE
+    """NONE if a user has named the target."""
+    last_leader_id: int | None = None
+    """The replica that led last, while the partition has no leader. From level 29 on."""
+    move_rate: int | None = None
+    """Bytes per second with which brokers copy the added replicas. From level 29 on."""
+    given_up_replicas: tuple[int, ...] = ()
+    """Former replicas that have left without a proof. Their brokers set their logs aside."""
+
+    @property
+    def without_directory(self) -> frozenset[int]:
+        """The replicas whose log may be in a directory that their broker lacks."""
+        return frozenset(one.broker_id for one in self.held_in)
+
+    @property
+    def is_reassigning(self) -> bool:
+        return bool(self.adding_replicas or self.removing_replicas)
+
+    @property
+    def original_replicas(self) -> tuple[int, ...]:
+        """The replicas before the reassignment."""
+        return tuple(r for r in self.replicas if r not in self.adding_replicas)
+
+    @property
+    def target_replicas(self) -> tuple[int, ...]:
+        """The replicas after the reassignment."""
+        return tuple(r for r in self.replicas if r not in self.removing_replicas)
+
+    @property
+    def is_target_in_sync(self) -> bool:
+        return set(self.target_replicas).issubset(self.isr)
+
+    @property
+    def replaced_replicas(self) -> tuple[int, ...]:
+        """The original replicas that the reassignment removes."""
+        return tuple(r for r in self.removing_replicas if r not in self.adding_replicas)
+
+    @property
+    def abandoned_replicas(self) -> tuple[int, ...]:
+        """The replicas that a cancelled move has added. They count as added and as removed."""
+        return tuple(r for r in self.removing_replicas if r in self.adding_replicas)
+
+    @property
+    def joining_replicas(self) -> tuple[int, ...]:
+        """The added replicas that are to stay."""
+        return tuple(r for r in self.adding_replicas if r not in self.removing_replicas)
+
+    @property
+    def copying_replicas(self) -> tuple[int, ...]:
+        """The joining replicas that have yet to catch up."""
+        return tuple(r for r in self.joining_replicas if r not in self.isr)
+
+    def required_in_sync(self, min_insync_replicas: int) -> int:
+        """min(min.insync.replicas, replication factor), see SAFETY.md, rule 6. During a
+        reassignment the old replication factor counts, so that a topic with one replica stays
+        writable while it gets more."""
+        return min(min_insync_replicas, len(self.replicas) - len(self.adding_replicas))
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerUnregistered:
+    """Record: the broker is not expected to come back."""
+
+    broker_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class TopicMetadata:
+    """One topic. The partition at position i has index i."""
+
+    name: str
+    topic_id: Uuid
+    partitions: tuple[PartitionMetadata, ...]
+    internal: bool
+    undeleted_partition_count: int = 0
+    """The partitions below this index were undeleted: a replica without a folder has lost data."""
+
+    def __post_init__(self) -> None:
+        untrack(self)
+        untrack(self.partitions)
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterCreated:
+    """Record: the identity of the cluster, which never changes."""
+
+    cluster_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class ControllerInOffice:
+    """Record: the controller that is active from here on. The defaults come from its settings file
+    and apply to topics that set no value. The log contains them because elections depend on
+    them."""
+
+    controller_id: int
+    controller_epoch: int
+    default_min_insync_replicas: int
+    default_unclean_election: bool = False
+
+    def election_defaults(self) -> dict[str, str]:
+        """The defaults, by the names of their settings."""
+        return {
+            MIN_INSYNC_REPLICAS: str(self.default_min_insync_replicas),
+            UNCLEAN_LEADER_ELECTION: "true" if self.default_unclean_election else "false",
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class TopicCreated(_Numerous):
+    """Record: a topic, still without partitions."""
+
+    name: str
+    topic_id: Uuid
+    internal: bool
+    undeleted_partition_count: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class TopicRemoved(_Numerous):
+    """Record: the topic is deleted, with its partitions and its settings."""
+
+    topic_id: Uuid
+
+
+@dataclass(frozen=True, slots=True)
+class Undeletion:
+    """What an undeletion needs besides the partitions. Times are wall time."""
+
+    deleted_timestamp_ms: int
+    until_timestamp_ms: int
+    """The active controller purges the topic from this time on."""
+    configs: Mapping[str, str]
+    lost_data: tuple[int, ...] = ()
+    """The brokers that may have lost data since the deletion."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeletedTopic:
+    """A topic that the cluster remembers as deleted (deletion_commands.py). Also its record."""
+
+    topic_id: Uuid
+    name: str
+    broker_ids: tuple[int, ...]
+    """The brokers that had replicas."""
+    undeletion: Undeletion | None = None
+    """None if the topic cannot be undeleted: brokers then remove its folders."""
+    leader_epoch: int = 0
+    """The highest of its partitions. 0 if it was deleted below level 29."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeletedPartitions:
+    """Record: the next partitions of a topic that can be undeleted, as its deletion left them."""
+
+    topic_id: Uuid
+    partitions: tuple[PartitionMetadata, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class MissedMarker:
+    """The end of a transaction that was decided while its topic was deleted. Also its record. After
+    an undeletion, the partition's leader writes the marker."""
+
+    topic_id: Uuid
+    index: int
+    leader_epoch: int
+    """Of the partition at its deletion. A transaction of a later epoch is another one."""
+    producer_id: int
+    producer_epoch: int
+    coordinator_epoch: int
+    is_commit: bool
+
+    @property
+    def key(self) -> tuple[int, int]:
+        """Identifies the transaction in its partition."""
+        return self.producer_id, self.leader_epoch
+
+
+@dataclass(frozen=True, slots=True)
+class DeletedTopicForgotten:
+    """Record: the cluster does not remember this deleted topic any longer."""
+
+    topic_id: Uuid
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionsChanged:
+    """Record: the new values of partitions of one topic. New partitions follow the last index."""
+
+    topic_id: Uuid
+    partitions: tuple[PartitionMetadata, ...]
+
+    def __post_init__(self) -> None:
+        untrack(self)
+        untrack(self.partitions)
+
+
+def partition_records(
+    topic_id: Uuid, partitions: Iterable[PartitionMetadata]
+) -> Iterator[PartitionsChanged]:
+    """The records for changed `partitions` of one topic. Each record fits into one message."""
+    some: list[PartitionMetadata] = []
+    replicas = 0
+    for partition in partitions:
+        replicas += len(partition.replicas)
+        if len(some) == PARTITIONS_PER_RECORD or (some and replicas > REPLICAS_PER_RECORD):
+            yield PartitionsChanged(topic_id, tuple(some))
+            some, replicas = [], len(partition.replicas)
+        some.append(partition)
+    if some:
+        yield PartitionsChanged(topic_id, tuple(some))
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigsChanged:
+    """Record: all settings of one resource. Without values, the resource is removed."""
+
+    resource_type: str
+    resource_name: str
+    values: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True)
+class FeatureChanged:
+    """Record: the finalized level of a feature (controller/decisions/features.py)."""
+
+    name: str
+    level: int
+
+
+@dataclass(frozen=True, slots=True)
+class QuotasChanged:
+    """Record: all quotas of one entity. Without values, the entity has none."""
+
+    entity: QuotaEntity
+    values: Mapping[str, float]
+
+
+@dataclass(frozen=True, slots=True)
+class ProducerIdsAllocated:
+    """Record: every producer id below `next_producer_id` is allocated."""
+
+    next_producer_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class ScramCredentialChanged:
+    """Record: what proves the password of a user, for one mechanism."""
+
+    user: str
+    mechanism: ScramMechanism
+    credential: ScramCredential
+
+
+@dataclass(frozen=True, slots=True)
+class ScramCredentialRemoved:
+    """Record: the user can no longer authenticate with this mechanism."""
+
+    user: str
+    mechanism: ScramMechanism
+
+
+@dataclass(frozen=True, slots=True)
+class Account(_Numerous):
+    """The groups and the cut-off of a principal, however it logs in. Also its record."""
+
+    principal: str
+    groups: frozenset[str] = frozenset()
+    """Names without ``Group:``."""
+    is_blocked: bool = False
+    """True from a cut-off until an administrator lifts it."""
+    cut_off_timestamp_ms: int = 0
+    """Of the last cut-off, by the controller's clock; 0 without one. It rises with each."""
+
+
+@dataclass(frozen=True, slots=True)
+class AclAdded:
+    """Record: a new access control entry."""
+
+    acl: Acl
+
+    def __post_init__(self) -> None:
+        untrack(self)
+        untrack(self.acl)
+
+
+@dataclass(frozen=True, slots=True)
+class AclRemoved:
+    """Record: an access control entry is deleted."""
+
+    acl: Acl
+
+    def __post_init__(self) -> None:
+        untrack(self)
+        untrack(self.acl)
+
+
+@dataclass(frozen=True, slots=True)
+class DelegationToken:
+    """A delegation token (KIP-48). Also the record that creates or renews it.
+
+    Principals are ``type:name``. Times are wall time.
+    """
+
+    token_id: str
+    owner: str
+    """The principal of every client that authenticates with the token."""
+    requester: str
+    """The principal that created the token."""
+    renewers: tuple[str, ...]
+    """Who may renew and expire the token, besides its owner."""
+    issue_timestamp_ms: int
+    expiry_timestamp_ms: int
+    """The token is valid up to this time, inclusive. A renewal moves it."""
+    max_timestamp_ms: int
+    """The latest expiry that a renewal can reach."""
+    groups: tuple[str, ...] = ()
+    """The owner's groups at its identity provider. Without them, the token would escape a DENY."""
+
+    @property
+    def principals(self) -> tuple[str, ...]:
+        """All that the token concerns. They may describe it."""
+        return (self.owner, self.requester, *self.renewers)
+
+    def expired(self, timestamp_ms: int) -> bool:
+        return self.expiry_timestamp_ms < timestamp_ms
+
+
+@dataclass(frozen=True, slots=True)
+class DelegationTokenRemoved:
+    """Record: a delegation token has expired."""
+
+    token_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveHead:
+    """The committed manifest of the cluster's archive (archive_commands.py). Also its record."""
+
+    generation: int
+    manifest_key: str
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveFloor:
+    """Record: DeleteRecords has deleted the records of a tiered partition below `offset`."""
+
+    topic_id: Uuid
+    index: int
+    offset: int
+
+
+@dataclass(frozen=True, slots=True)
+class Restore:
+    """The source of a restored topic. Also its record. It suspends the topic's retention."""
+
+    topic_id: Uuid
+    manifest_key: str
+    source_topic_id: Uuid
+    """The id of the topic in that manifest."""
+    is_download: bool
+    """Whether replicas copy all records. Otherwise they begin empty, at the end offset."""
+    is_finished: bool = False
+    """Whether a new replica copies its leader, and needs no seeding from the archive."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreReleased:
+    """Record: retention applies to the restored topic."""
+
+    topic_id: Uuid
+
+
+Record: TypeAlias = (
+    ClusterCreated
+    | ControllerInOffice
+    | BrokerRegistration
+    | BrokerUnregistered
+    | TopicCreated
+    | TopicRemoved
+    | DeletedTopic
+    | DeletedPartitions
+    | DeletedTopicForgotten
+    | MissedMarker
+    | PartitionsChanged
+    | ConfigsChanged
+    | ProducerIdsAllocated
+    | QuotasChanged
+    | FeatureChanged
+    | ScramCredentialChanged
+    | ScramCredentialRemoved
+    | Account
+    | AclAdded
+    | AclRemoved
+    | DelegationToken
+    | DelegationTokenRemoved
+    | ArchiveHead
+    | ArchiveFloor
+    | Restore
+    | RestoreReleased
+    | MirrorLink
+    | MirrorLinkRemoved
+    | MirroredTopic
+    | MirroredTopicRemoved
+    | Goal
+)
+
+
+_LOWER_CASE: Final = {code: chr(code).casefold() for code in range(0x530) if chr(code).isupper()}
+"""Latin, Greek and Cyrillic. Other scripts change with Python's version, and decisions must not."""
+
+
+class ClusterState:
+    """The cluster's metadata, and the records that change it.
+
+    Only `replay` changes it."""
+
+    __slots__ = (
+        "accounts",
+        "acls",
+        "archive_floors",
+        "archive_head",
+        "brokers",
+        "cluster_id",
+        "configs",
+        "controller_epoch",
+        "controller_id",
+        "cut_off_addresses",
+        "default_min_insync_replicas",
+        "default_unclean_election",
+        "delegation_tokens",
+        "deleted_partitions",
+        "deleted_topics",
+        "features",
+        "goals",
+        "mirror_links",
+        "mirrored_topics",
+        "missed_markers",
+        "next_producer_id",
+        "quotas",
+        "restores",
+        "scram_credentials",
+        "topic_ids",
+        "topics",
+    )
+
+    def __init__(self) -> None:
+        self.cluster_id = ""
+        """Empty until the first controller becomes active."""
+        self.controller_epoch = 0
+        self.controller_id: int | None = None
+        self.default_min_insync_replicas = 1
+        self.default_unclean_election = False
+        self.brokers: dict[int, BrokerRegistration] = {}
+        self.topics: dict[Uuid, TopicMetadata] = {}
+        self.topic_ids: dict[str, Uuid] = {}
+        self.deleted_topics: dict[Uuid, DeletedTopic] = {}
+        """In the order of their deletion. Empty below level 27."""
+        self.deleted_partitions: dict[Uuid, tuple[PartitionMetadata, ...]] = {}
+        """By topic id, for exactly those deleted topics that can be undeleted."""
+        self.missed_markers: dict[Uuid, dict[int, dict[tuple[int, int], MissedMarker]]] = {}
+        """By topic id, partition and key. They stay until the topic is purged."""
+        self.configs: dict[tuple[str, str], Mapping[str, str]] = {}
+        """The values that were set, without defaults, by (resource type, resource name)."""
+        self.features: dict[str, int] = {}
+        """Finalized levels that somebody has set, by the name of the feature."""
+        self.quotas: dict[QuotaEntity, Mapping[str, float]] = {}
+        self.scram_credentials: dict[tuple[str, ScramMechanism], ScramCredential] = {}
+        """By user and mechanism."""
+        self.accounts: dict[str, Account] = {}
+        """By principal, for those with groups or a cut-off. Empty below level 27."""
+        self.cut_off_addresses: dict[str, frozenset[str]] = {}
+        """An index of `accounts`: the email addresses with a cut-off, by their lower case."""
+        self.acls: dict[Acl, None] = {}
+        """The access control entries, oldest first."""
+        self.delegation_tokens: dict[str, DelegationToken] = {}
+        """By token id."""
+        self.next_producer_id = 0
+        self.archive_head: ArchiveHead | None = None
+        self.archive_floors: dict[tuple[Uuid, int], int] = {}
+        """By topic id and partition. They stay until the topic is purged."""
+        self.restores: dict[Uuid, Restore] = {}
+        """By topic id. They stay until they are released, or the topic is purged."""
+        self.mirror_links: dict[str, MirrorLink] = {}
+        self.mirrored_topics: dict[Uuid, MirroredTopic] = {}
+        """By topic id. They stay until the link is deleted, or the topic is purged or renamed."""
+        self.goals: dict[GoalKey, Goal] = {}
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, ClusterState):
+            return NotImplemented
+        return all(getattr(self, name) == getattr(other, name) for name in self.__slots__)
+
+    __hash__ = None  # type: ignore[assignment]  # it changes
+
+    # ---- reading
+
+    def topic_named(self, name: str) -> TopicMetadata | None:
+        topic_id = self.topic_ids.get(name)
+        return None if topic_id is None else self.topics[topic_id]
+
+    def partition(self, topic_id: Uuid, index: int) -> PartitionMetadata | None:
+        topic = self.topics.get(topic_id)
+        if topic is None or not 0 <= index < len(topic.partitions):
+            return None
+        return topic.partitions[index]
+
+    def partitions(self) -> Iterator[PartitionMetadata]:
+        for topic in self.topics.values():
+            yield from topic.partitions
+
+    def partition_name(self, partition: PartitionMetadata) -> str:
+        return f"{self.topics[partition.topic_id].name}-{partition.index}"
+
+    def active_goals(self) -> list[Goal]:
+        return [goal for goal in self.goals.values() if goal.state is GoalState.ACTIVE]
+
+    def undeletable_topics(self) -> Iterator[tuple[DeletedTopic, Undeletion]]:
+        """The deleted topics that can be undeleted, in the order of their deletion."""
+        for topic_id in self.deleted_partitions:
+            topic = self.deleted_topics[topic_id]
+            if topic.undeletion is not None:
+                yield topic, topic.undeletion
+
+    def topics_of_link(self, name: str) -> list[MirroredTopic]:
+        """With promoted topics, and without deleted ones."""
+        mirrored = self.mirrored_topics.values()
+        return [one for one in mirrored if one.link == name and one.topic_id in self.topics]
+
+    def is_mirrored(self, topic_id: Uuid) -> bool:
+        """Whether only a mirror link may change the topic."""
+        mirrored = self.mirrored_topics.get(topic_id)
+        return mirrored is not None and mirrored.state is not MirrorState.PROMOTED
+
+    def check_writable(self, topic_id: Uuid, what: str = "it") -> None:
+        """Raises POLICY_VIOLATION for a mirrored topic. `what` is the part that would change."""
+        if self.is_mirrored(topic_id) and topic_id in self.topics:
+            raise self.mirrored_topics[topic_id].refusal(self.topics[topic_id].name, what)
+
+    def is_active(self, broker_id: int) -> bool:
+        """Whether the broker is registered, and neither fenced nor shutting down."""
+        broker = self.brokers.get(broker_id)
+        return broker is not None and broker.active
+
+    def account(self, principal: str) -> Account:
+        return self.accounts.get(principal) or Account(principal)
+
+    def groups_of(self, principal: str) -> frozenset[str]:
+        """The groups that administrators have assigned to a principal, without ``Group:``."""
+        account = self.accounts.get(principal)
+        return frozenset() if account is None else account.groups
+
+    def admits(self, principal: str, since_timestamp_ms: int | None = None) -> bool:
+        """Whether a login or a token from this time is valid. None means a new login."""
+        return all(
+            not one.is_blocked
+            and (since_timestamp_ms is None or since_timestamp_ms > one.cut_off_timestamp_ms)
+            for one in self.cut_offs_of(principal)
+        )
+
+    def cut_off_key(self, principal: str) -> str:
+        """Equal for all principals that one cut-off covers. From level 28, these are the spellings
+        of an email address in upper and lower case, which identity providers treat as one."""
+        if "@" in principal and self.features.get("metadata.version", 0) >= 28:
+            return principal.translate(_LOWER_CASE)
+        return principal
+
+    def cut_offs_of(self, principal: str) -> list[Account]:
+        """The accounts whose cut-offs apply to a principal, including lifted ones."""
+        key = self.cut_off_key(principal)
+        found = map(self.accounts.get, sorted(self.cut_off_addresses.get(key, (principal,))))
+        return [one for one in found if one and self.cut_off_key(one.principal) == key]
+
+    def cut_off_timestamp_ms(self, principal: str) -> int:
+        """The time of the last cut-off that applies to a principal; 0 without one."""
+        return max((one.cut_off_timestamp_ms for one in self.cut_offs_of(principal)), default=0)
+
+    def min_insync_replicas(self, topic_name: str) -> int:
+        """The value of the topic, else of all brokers, else of the active controller."""
+        value = self._own_or_of_all(topic_name, MIN_INSYNC_REPLICAS)
+        return self.default_min_insync_replicas if value is None else int(value)
+
+    def unclean_election_allowed(self, topic_name: str) -> bool:
+        value = self._own_or_of_all(topic_name, UNCLEAN_LEADER_ELECTION)
+        if value is None:
+            return self.default_unclean_election
+        return value.strip().lower() == "true"
+
+    def _own_or_of_all(self, topic_name: str, name: str) -> str | None:
+        own = self.configs.get((TOPIC, topic_name), {})
+        return own.get(name, self.configs.get((BROKER, ALL_BROKERS), {}).get(name))
+
+    def dynamic_broker_configs(self, broker_id: int) -> dict[str, str]:
+        """The run-time settings of one broker. Its own values override those of all brokers."""
+        return {
+            **self.configs.get((BROKER, ALL_BROKERS), {}),
+            **self.configs.get((BROKER, str(broker_id)), {}),
+        }
+
+    def election_defaults(self) -> dict[str, str]:
+        """The defaults of the active controller, by the names of their settings."""
+        active = ControllerInOffice(
+            0, 0, self.default_min_insync_replicas, self.default_unclean_election
+        )
+        return active.election_defaults()
+
+    def copy(self) -> ClusterState:
+        """An equal state that changes independently. Records never change, so both share them."""
+        other = ClusterState()
+        for name in self.__slots__:
+            setattr(other, name, copy.copy(getattr(self, name)))
+        other.missed_markers = {
+            topic_id: {index: markers.copy() for index, markers in of_topic.items()}
+            for topic_id, of_topic in self.missed_markers.items()
+        }
+        return other
+
+    # ---- changing
+
+    def adopt(self, staged: ClusterState) -> None:
+        """Take over the contents of a copy on which records were replayed (staging.py)."""
+        for name in self.__slots__:
+            setattr(self, name, getattr(staged, name))
+
+    def replay(self, record: Record) -> None:
+        """Apply one record. Raises InvariantError if it does not fit the state, which is our
+        bug."""
+        match record:
+            case PartitionsChanged():
+                self._replay_partitions(record)
+            case BrokerRegistration():
+                self.brokers[record.broker_id] = record
+            case BrokerUnregistered():
+                del self.brokers[record.broker_id]
+            case TopicCreated():
+                check(record.name not in self.topic_ids, "the topic exists", name=record.name)
+                self.topics[record.topic_id] = TopicMetadata(
+                    record.name,
+                    record.topic_id,
+                    (),
+                    record.internal,
+                    record.undeleted_partition_count,
+                )
+                self.topic_ids[record.name] = record.topic_id
+            case TopicRemoved():
+                topic = self.topics.pop(record.topic_id)
+                del self.topic_ids[topic.name]
+                self.configs.pop((TOPIC, topic.name), None)
+                self.goals.pop(topic_goal_key(record.topic_id), None)
+            case Goal():
+                self.goals[record.key] = record
+            case DeletedTopic():
+                self.deleted_topics[record.topic_id] = record
+                if record.undeletion is None:
+                    self._purge(record.topic_id)
+            case MissedMarker():
+                of_topic = self.missed_markers.setdefault(record.topic_id, {})
+                of_topic.setdefault(record.index, {})[record.key] = record
+            case DeletedPartitions(topic_id, partitions):
+                earlier = self.deleted_partitions.get(topic_id, ())
+                self.deleted_partitions[topic_id] = earlier + partitions
+            case DeletedTopicForgotten():
+                del self.deleted_topics[record.topic_id]
+                self.deleted_partitions.pop(record.topic_id, None)
+            case ConfigsChanged():
+                key = (record.resource_type, record.resource_name)
+                if record.values:
+                    self.configs[key] = record.values
+                else:
+                    self.configs.pop(key, None)
+            case FeatureChanged():
+                self.features[record.name] = record.level
+            case QuotasChanged():
+                if record.values:
+                    self.quotas[record.entity] = record.values
+                else:
+                    self.quotas.pop(record.entity, None)
+            case ScramCredentialChanged():
+                self.scram_credentials[record.user, record.mechanism] = record.credential
+            case ScramCredentialRemoved():
+                del self.scram_credentials[record.user, record.mechanism]
+            case Account():
+                self._replay_account(record)
+            case AclAdded():
+                self.acls[record.acl] = None
+            case AclRemoved():
+                del self.acls[record.acl]
+            case DelegationToken():
+                self.delegation_tokens[record.token_id] = record
+            case DelegationTokenRemoved():
+                del self.delegation_tokens[record.token_id]
+            case ProducerIdsAllocated():
+                self.next_producer_id = record.next_producer_id
+            case ArchiveHead():
+                self.archive_head = record
+            case ArchiveFloor():
+                self.archive_floors[record.topic_id, record.index] = record.offset
+            case Restore():
+                self.restores[record.topic_id] = record
+            case RestoreReleased():
+                del self.restores[record.topic_id]
+            case MirrorLink():
+                self.mirror_links[record.name] = record
+            case MirrorLinkRemoved():
+                del self.mirror_links[record.name]
+            case MirroredTopic():
+                self.mirrored_topics[record.topic_id] = record
+            case MirroredTopicRemoved():
+                del self.mirrored_topics[record.topic_id]
+            case ControllerInOffice():
+                self.controller_id = record.controller_id
+                self.controller_epoch = record.controller_epoch
+                self.default_min_insync_replicas = record.default_min_insync_replicas
+                self.default_unclean_election = record.default_unclean_election
+            case ClusterCreated():
+                self.cluster_id = record.cluster_id
+            case _:
+                assert_never(record)
+
+    def _replay_account(self, account: Account) -> None:
+        principal = account.principal
+        if account == Account(principal):
+            self.accounts.pop(principal, None)
+        else:
+            self.accounts[principal] = account
+        if "@" in principal:
+            key = principal.translate(_LOWER_CASE)
+            spellings = self.cut_off_addresses.pop(key, frozenset()) - {principal}
+            if account.is_blocked or account.cut_off_timestamp_ms:
+                spellings |= {principal}
+            if spellings:
+                self.cut_off_addresses[key] = spellings
+
+    def _purge(self, topic_id: Uuid) -> None:
+        """Remove what a deleted topic keeps for its undeletion."""
+        self.deleted_partitions.pop(topic_id, None)
+        self.missed_markers.pop(topic_id, None)
+        self.restores.pop(topic_id, None)
+        self.mirrored_topics.pop(topic_id, None)
+        for key in [key for key in self.archive_floors if key[0] == topic_id]:
+            del self.archive_floors[key]
+
+    def _replay_partitions(self, record: PartitionsChanged) -> None:
+        topic = self.topics[record.topic_id]
+        partitions = list(topic.partitions)
+        for partition in record.partitions:
+            if partition.index < len(partitions):
+                partitions[partition.index] = partition
+            else:
+                check(
+                    partition.index == len(partitions),
+                    "a new partition does not follow the last one",
+                    topic=topic.name,
+                    index=partition.index,
+                )
+                partitions.append(partition)
+        self.topics[record.topic_id] = TopicMetadata(
+            topic.name,
+            topic.topic_id,
+            tuple(partitions),
+            topic.internal,
+            topic.undeleted_partition_count,
+        )
+
+    def to_records(self) -> Iterator[Record]:
+        """Records that turn an empty state into an equal one."""
+        if self.cluster_id:
+            yield ClusterCreated(self.cluster_id)
+        if self.controller_id is not None:
+            yield ControllerInOffice(
+                self.controller_id,
+                self.controller_epoch,
+                self.default_min_insync_replicas,
+                self.default_unclean_election,
+            )
+        yield from self.brokers.values()
+        for topic in self.topics.values():
+            yield TopicCreated(
+                topic.name, topic.topic_id, topic.internal, topic.undeleted_partition_count
+            )
+            yield from partition_records(topic.topic_id, topic.partitions)
+        yield from self.deleted_topics.values()
+        for topic_id, partitions in self.deleted_partitions.items():
+            for part in partition_records(topic_id, partitions):
+                yield DeletedPartitions(topic_id, part.partitions)
+        for of_topic in self.missed_markers.values():
+            for of_partition in of_topic.values():
+                yield from of_partition.values()
+        for (resource_type, resource_name), values in self.configs.items():
+            yield ConfigsChanged(resource_type, resource_name, values)
+        for name, level in self.features.items():
+            yield FeatureChanged(name, level)
+        for entity, quotas in self.quotas.items():
+            yield QuotasChanged(entity, quotas)
+        for (user, mechanism), credential in self.scram_credentials.items():
+            yield ScramCredentialChanged(user, mechanism, credential)
+        yield from self.accounts.values()
+        for acl in self.acls:
+            yield AclAdded(acl)
+        yield from self.delegation_tokens.values()
+        if self.next_producer_id:
+            yield ProducerIdsAllocated(self.next_producer_id)
+        if self.archive_head is not None:
+            yield self.archive_head
+        for (topic_id, index), offset in self.archive_floors.items():
+            yield ArchiveFloor(topic_id, index, offset)
+        yield from self.restores.values()
+        yield from self.mirror_links.values()
+        yield from self.mirrored_topics.values()
+        yield from self.goals.values()

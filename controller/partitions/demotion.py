@@ -1,0 +1,58 @@
+"""Demoted brokers, which lead a partition only if no other in-sync replica can.
+
+A broker is demoted while its own run-time setting `ottla.broker.demoted` is true. The setting needs
+level 27 (rules.py), so elections below that level are not affected.
+
+In the same way, `ottla.broker.drained` marks a broker that receives no new replicas (level 28).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from controller.metadata.state import BROKER, ClusterState, ConfigsChanged, PartitionMetadata
+from ottla.core.broker_configs import DEMOTED, DRAINED
+
+
+def is_demoted(values: Mapping[str, str]) -> bool:
+    """Whether a broker with these run-time settings is demoted."""
+    return values.get(DEMOTED.name, "").strip().lower() == "true"
+
+
+def demoted_brokers(state: ClusterState) -> frozenset[int]:
+    configs = state.configs
+    return frozenset(b for b in state.brokers if is_demoted(configs.get((BROKER, str(b)), {})))
+
+
+def drained_brokers(state: ClusterState) -> frozenset[int]:
+    return frozenset(
+        b
+        for b in state.brokers
+        if state.configs.get((BROKER, str(b)), {}).get(DRAINED.name, "").strip().lower() == "true"
+    )
+
+
+def with_drained(state: ClusterState, broker_id: int, *, is_drained: bool) -> ConfigsChanged:
+    """The record that sets or removes the setting of a drained broker."""
+    values = dict(state.configs.get((BROKER, str(broker_id)), {}))
+    if is_drained:
+        values[DRAINED.name] = "true"
+    else:
+        values.pop(DRAINED.name, None)
+    return ConfigsChanged(BROKER, str(broker_id), values)
+
+
+def preferred_leader(partition: PartitionMetadata, demoted: frozenset[int]) -> int:
+    """The first replica that is not demoted, or the first replica if all are."""
+    return next((r for r in partition.replicas if r not in demoted), partition.replicas[0])
+
+
+def possible_leaders(in_sync: tuple[int, ...], demoted: frozenset[int]) -> tuple[int, ...]:
+    """The members of an ISR that may lead: those that are not demoted, or all if none is left."""
+    return tuple(r for r in in_sync if r not in demoted) or in_sync
+
+
+def is_imbalanced(partition: PartitionMetadata, demoted: frozenset[int]) -> bool:
+    """Whether the preferred leader is in sync but does not lead."""
+    preferred = preferred_leader(partition, demoted)
+    return partition.leader_id != preferred and preferred in partition.isr

@@ -1,0 +1,457 @@
+"""Elections: leader, ISR and eligible leader replicas of one partition when brokers join or fail.
+
+Pure. `elect` chooses the leader by a ladder: the first of these rungs that finds one decides.
+`_climb` is this ladder in code, with one function for each rung.
+
+    1. the current leader, if it remains in sync     (or the preferred one, if asked for)
+    2. the first member of the ISR, in the order of the replicas
+    3. the first live eligible leader replica (ELR)  the ISR is empty from here on
+    4. the first live replica with its directories   only with unclean.leader.election.enable
+    5. the live replica with the longest log         ISR and ELR are empty, every last-known member
+                                                     has reported, and their directories are there
+    6. the live replica that has most                only if an operator accepts the loss
+    7. nobody
+
+ELR (KIP-966): while fewer than min(min.insync.replicas, |replicas|) members are in sync, the high
+watermark stands still. A member that was in sync at that moment has all committed records. It stays
+eligible until its disk loses something. Members that may have lost data are *last-known*. The one
+with the highest (last epoch, log end offset) has whatever any of them has, since the logs of one
+leader epoch are prefixes of each other (SAFETY.md, rules 1 and 2).
+
+A last-known member whose directory is missing has not returned (rule 21). Rung 5 tolerates one such
+member beside others that have returned, so that a replaced disk needs no command. A member that
+reports an unreadable log counts in the same way.
+
+Rungs 1 to 4 pass over a *demoted* broker if they have another choice (demotion.py).
+
+A replica that its broker cannot serve (*offline*) is on no rung. A replica whose disk is *full*
+leaves the ISR, and so gives up the leadership, as soon as another member has room. If no member has
+room, it stays and serves what it has (rule 9).
+
+A reassignment ends in the command that brings its last replica into the ISR. From level 29 on, one
+that removes replicas also waits for a proof (removal_commands.py). The leader epoch rises whenever
+a replica is removed. Otherwise a replica could be removed and added again without the leader
+noticing it, since a snapshot of the metadata skips the steps. The leader would then count the
+replica with the position that it had before its log was deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+from controller.metadata.rules import rules_of
+from controller.metadata.state import (
+    BrokerRegistration,
+    ClusterState,
+    LogEnd,
+    MoveReason,
+    PartitionMetadata,
+)
+from controller.partitions.demotion import demoted_brokers, possible_leaders, preferred_leader
+
+NOBODY: Final[frozenset[int]] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Electorate:
+    """The brokers as they will be once the command is applied. They determine who may lead."""
+
+    brokers: Mapping[int, BrokerRegistration]
+    demoted: frozenset[int] = NOBODY
+
+    @classmethod
+    def of(cls, state: ClusterState, *changed: BrokerRegistration) -> Electorate:
+        """The brokers of `state`, with those in `changed` replaced."""
+        demoted = demoted_brokers(state)
+        if not changed:
+            return cls(state.brokers, demoted)
+        return cls({**state.brokers, **{broker.broker_id: broker for broker in changed}}, demoted)
+
+    def is_active(self, broker_id: int) -> bool:
+        broker = self.brokers.get(broker_id)
+        return broker is not None and broker.active
+
+    def is_current(self, end: LogEnd) -> bool:
+        """Whether the report is from the incarnation that is alive now."""
+        broker = self.brokers.get(end.broker_id)
+        return broker is not None and broker.active and broker.broker_epoch == end.broker_epoch
+
+
+@dataclass(frozen=True, slots=True)
+class Unable:
+    """Replicas of a partition that cannot serve (offline) or take no appends (full)."""
+
+    offline: tuple[int, ...]
+    full: tuple[int, ...]
+
+    @classmethod
+    def of(cls, partition: PartitionMetadata) -> Unable:
+        return cls(partition.offline_replicas, partition.full_replicas)
+
+    def without(self, broker_id: int) -> Unable:
+        """The same without any report about this broker's replica."""
+        return Unable(
+            tuple(r for r in self.offline if r != broker_id),
+            tuple(r for r in self.full if r != broker_id),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class ElectionRules:
+    """The settings of a topic that affect elections."""
+
+    min_insync_replicas: int
+    unclean_allowed: bool
+    notes_unmatched: bool = True
+    """Whether partitions have `unmatched_replicas`: from level 27 on."""
+    notes_last_leader: bool = True
+    """Whether partitions have `last_leader_id`: from level 29 on."""
+    needs_proof: bool = True
+    """Whether a replica leaves only on proof: from level 29 on."""
+    loss_accepted: bool = False
+    """Set only by an operator's command, from level 27 on."""
+
+    @classmethod
+    def of(cls, state: ClusterState, topic_name: str) -> ElectionRules:
+        return cls(
+            state.min_insync_replicas(topic_name),
+            state.unclean_election_allowed(topic_name),
+            notes_unmatched=rules_of(state) >= 27,
+            notes_last_leader=rules_of(state) >= 29,
+            needs_proof=rules_of(state) >= 29,
+        )
+
+
+def elect(
+    partition: PartitionMetadata,
+    electorate: Electorate,
+    rules: ElectionRules,
+    *,
+    lost_data: frozenset[int] = NOBODY,
+    prefer_first: bool = False,
+    unable: Unable | None = None,
+) -> PartitionMetadata:
+    """The partition as `electorate` leaves it; the same object when nothing changes.
+
+    `lost_data`: members that may have lost data, so are neither in sync nor eligible.
+    `prefer_first`: the preferred leader leads if it is in sync.
+    `unable`: the replicas that cannot serve from this command on; None: as before.
+    """
+    if unable is None:
+        unable = Unable.of(partition)
+    candidates = Candidates.of(partition, electorate, unable, lost_data)
+    elected = _climb(candidates, rules, prefer_first=prefer_first)
+    elr, last_known = (
+        ((), ())
+        if elected.may_lack_records
+        else _eligible_and_last_known(partition, elected.isr, rules, lost_data)
+    )
+    waiting = not elected.isr and not elr
+    unmatched = partition.unmatched_replicas
+    if elected.may_lack_records and not elected.has_longest_log and rules.notes_unmatched:
+        unmatched = partition.replicas
+    changed = replace(
+        partition,
+        isr=elected.isr,
+        leader_id=elected.leader_id,
+        leader_epoch=partition.leader_epoch + (elected.leader_id != partition.leader_id),
+        elr=elr,
+        last_known_elr=last_known,
+        log_ends=tuple(e for e in partition.log_ends if waiting and e.broker_id not in lost_data),
+        offline_replicas=unable.offline,
+        full_replicas=unable.full,
+        held_in=tuple(one for one in partition.held_in if one.broker_id not in elected.isr),
+        unmatched_replicas=tuple(r for r in unmatched if r not in elected.isr),
+        last_leader_id=_last_leader(partition, elected, rules),
+    )
+    if changed == partition:
+        return partition
+    return one_step_on(partition, completed(changed, electorate, rules))
+
+
+def _last_leader(
+    partition: PartitionMetadata, elected: Elected, rules: ElectionRules
+) -> int | None:
+    if elected.leader_id is not None or not rules.notes_last_leader:
+        return None
+    last = partition.last_leader_id if partition.leader_id is None else partition.leader_id
+    return last if last in partition.replicas else None
+
+
+# ---- the ladder
+
+
+class Candidates(NamedTuple):
+    """The replicas of a partition as the rungs of the ladder see them."""
+
+    partition: PartitionMetadata
+    in_sync: tuple[int, ...]
+    """The ISR that remains."""
+    holders: frozenset[int]
+    """Members of ISR and ELR that lost nothing: each has all committed records, live or not."""
+    able: tuple[int, ...]
+    """Live replicas that can serve, those with room first."""
+    log_ends: tuple[LogEnd, ...]
+    """Reports of live replicas that can serve and lost nothing since."""
+    unreadable: frozenset[int]
+    """Live replicas that have reported that they cannot open their logs."""
+    demoted: frozenset[int]
+
+    @classmethod
+    def of(
+        cls,
+        partition: PartitionMetadata,
+        electorate: Electorate,
+        unable: Unable,
+        lost_data: frozenset[int],
+    ) -> Candidates:
+        able = [
+            r for r in partition.replicas if r not in unable.offline and electorate.is_active(r)
+        ]
+        able.sort(key=electorate.demoted.__contains__)
+        with_space = [r for r in able if r not in unable.full]
+        in_sync = tuple(r for r in partition.isr if r in able and r not in lost_data)
+        reports = [end for end in partition.log_ends if electorate.is_current(end)]
+        unreadable = frozenset(end.broker_id for end in reports if end.is_unreadable)
+        without_log = lost_data.union(unable.offline, unreadable)
+        return cls(
+            partition,
+            in_sync=tuple(r for r in in_sync if r in with_space) or in_sync,
+            holders=frozenset((*partition.isr, *partition.elr)) - lost_data,
+            able=(*with_space, *(r for r in able if r in unable.full)),
+            log_ends=tuple(end for end in reports if end.broker_id not in without_log),
+            unreadable=unreadable,
+            demoted=electorate.demoted,
+        )
+
+
+class Elected(NamedTuple):
+    """The outcome of a rung. A leader that may lack committed records starts afresh: its log
+    replaces all others, so nobody else stays eligible or last-known."""
+
+    leader_id: int | None
+    isr: tuple[int, ...]
+    may_lack_records: bool = False
+    has_longest_log: bool = False
+    """No last-known member has a longer log on any disk."""
+
+
+NOBODY_LEADS: Final = Elected(None, ())
+
+
+def _climb(candidates: Candidates, rules: ElectionRules, *, prefer_first: bool) -> Elected:
+    """The ladder of this module's description: the first rung that finds a leader decides."""
+    return (
+        _current_leader(candidates, prefer_first=prefer_first)
+        or _first_in_sync(candidates)
+        or _first_eligible(candidates)
+        or _first_live(candidates, rules)
+        or _longest_log(candidates)
+        or _least_loss(candidates, rules)
+        or NOBODY_LEADS
+    )
+
+
+def _current_leader(candidates: Candidates, *, prefer_first: bool) -> Elected | None:
+    partition, in_sync = candidates.partition, candidates.in_sync
+    if prefer_first and (preferred := preferred_leader(partition, candidates.demoted)) in in_sync:
+        return Elected(preferred, in_sync)
+    if partition.leader_id in possible_leaders(in_sync, candidates.demoted):
+        return Elected(partition.leader_id, in_sync)
+    return None
+
+
+def _first_in_sync(candidates: Candidates) -> Elected | None:
+    for replica in candidates.partition.replicas:
+        if replica in possible_leaders(candidates.in_sync, candidates.demoted):
+            return Elected(replica, candidates.in_sync)
+    return None
+
+
+def _first_eligible(candidates: Candidates) -> Elected | None:
+    for replica in candidates.able:
+        if replica in candidates.holders:
+            return Elected(replica, (replica,))
+    return None
+
+
+def _first_live(candidates: Candidates, rules: ElectionRules) -> Elected | None:
+    if rules.unclean_allowed:
+        for replica in candidates.able:
+            if replica not in candidates.partition.without_directory:
+                return Elected(replica, (replica,), may_lack_records=True)
+    return None
+
+
+def _longest_log(candidates: Candidates) -> Elected | None:
+    partition, log_ends = candidates.partition, candidates.log_ends
+    if candidates.holders or not partition.last_known_elr:
+        return None
+    reported = candidates.unreadable.union(end.broker_id for end in log_ends)
+    if not reported.issuperset(partition.last_known_elr):
+        return None
+    without_log = partition.without_directory | candidates.unreadable
+    if awaits_log_ends(partition) and _awaited(partition, without_log):
+        return None
+    longest = _longest(candidates)
+    is_sure = without_log.isdisjoint(partition.last_known_elr)
+    return Elected(longest, (longest,), may_lack_records=True, has_longest_log=is_sure)
+
+
+def _least_loss(candidates: Candidates, rules: ElectionRules) -> Elected | None:
+    if not rules.loss_accepted or not candidates.able:
+        return None
+    if candidates.log_ends:
+        best = _longest(candidates)
+    else:
+        best = min(candidates.able, key=lambda r: r in candidates.partition.without_directory)
+    return Elected(best, (best,), may_lack_records=True)
+
+
+def _longest(candidates: Candidates) -> int:
+    """The replica that reported the highest (last epoch, log end offset). Among equal logs, the
+    last leader wins as in Kafka, unless its directory is missing."""
+    partition = candidates.partition
+    favoured = {partition.last_leader_id} - partition.without_directory
+    longest = max(
+        candidates.log_ends,
+        key=lambda end: (
+            end.last_epoch,
+            end.log_end_offset,
+            end.broker_id in favoured,
+            -partition.replicas.index(end.broker_id),
+        ),
+    )
+    return longest.broker_id
+
+
+# ---- other changes of a partition
+
+
+def with_isr(
+    partition: PartitionMetadata, isr: Iterable[int], rules: ElectionRules
+) -> PartitionMetadata:
+    """The partition with a new ISR. Its leader proposed it, the caller has checked it, and the
+    leader stays."""
+    members = frozenset(isr)
+    ordered = tuple(r for r in partition.replicas if r in members)
+    elr, last_known = _eligible_and_last_known(partition, ordered, rules)
+    return replace(
+        partition,
+        isr=ordered,
+        elr=elr,
+        last_known_elr=last_known,
+        partition_epoch=partition.partition_epoch + 1,
+        held_in=tuple(one for one in partition.held_in if one.broker_id not in members),
+        unmatched_replicas=tuple(r for r in partition.unmatched_replicas if r not in members),
+    )
+
+
+def one_step_on(before: PartitionMetadata, after: PartitionMetadata) -> PartitionMetadata:
+    """`after` as one change: each epoch rises by at most one, however many steps led to `after`."""
+    leader_epoch = before.leader_epoch + (after.leader_epoch > before.leader_epoch)
+    partition_epoch = before.partition_epoch + 1
+    if (after.leader_epoch, after.partition_epoch) == (leader_epoch, partition_epoch):
+        return after
+    return replace(after, leader_epoch=leader_epoch, partition_epoch=partition_epoch)
+
+
+def completed(
+    partition: PartitionMetadata, electorate: Electorate, rules: ElectionRules
+) -> PartitionMetadata:
+    """End the reassignment if all target replicas are in sync. This is part of the change that
+    brought them in sync (`one_step_on`)."""
+    if not partition.is_reassigning or not partition.is_target_in_sync:
+        return partition
+    if partition.removing_replicas and rules.needs_proof:
+        return partition
+    return with_replicas(partition, partition.target_replicas, (), (), electorate, rules)
+
+
+def with_replicas(
+    partition: PartitionMetadata,
+    replicas: tuple[int, ...],
+    adding: tuple[int, ...],
+    removing: tuple[int, ...],
+    electorate: Electorate,
+    rules: ElectionRules,
+) -> PartitionMetadata:
+    """The partition with other replicas, and with a leader among them (`one_step_on`)."""
+    changed = replace(
+        partition,
+        replicas=replicas,
+        adding_replicas=adding,
+        removing_replicas=removing,
+        move_reason=partition.move_reason if adding or removing else MoveReason.NONE,
+        move_rate=partition.move_rate if set(adding).difference(removing) else None,
+        given_up_replicas=tuple(r for r in partition.given_up_replicas if r not in replicas),
+        last_known_elr=tuple(r for r in partition.last_known_elr if r in replicas),
+        log_ends=tuple(e for e in partition.log_ends if e.broker_id in replicas),
+        held_in=tuple(one for one in partition.held_in if one.broker_id in replicas),
+        unmatched_replicas=tuple(r for r in partition.unmatched_replicas if r in replicas),
+    )
+    unable = Unable.of(partition)
+    elected = elect(
+        changed,
+        electorate,
+        rules,
+        unable=Unable(
+            tuple(r for r in replicas if r in unable.offline),
+            tuple(r for r in replicas if r in unable.full),
+        ),
+    )
+    leader_epoch = elected.leader_epoch
+    if leader_epoch == partition.leader_epoch and not set(replicas).issuperset(partition.replicas):
+        leader_epoch += 1
+    return replace(elected, leader_epoch=leader_epoch)
+
+
+def with_log_end(
+    partition: PartitionMetadata, end: LogEnd, electorate: Electorate, rules: ElectionRules
+) -> PartitionMetadata:
+    """Store where the log of a replica ends. If this was the last missing report, elect a
+    leader."""
+    others = tuple(e for e in partition.log_ends if e.broker_id != end.broker_id)
+    if (*others, end) == partition.log_ends:
+        return partition
+    told = replace(partition, log_ends=(*others, end))
+    elected = elect(told, electorate, rules)
+    if elected is not told:
+        return elected
+    return replace(told, partition_epoch=partition.partition_epoch + 1)
+
+
+def awaits_log_ends(partition: PartitionMetadata) -> bool:
+    """Whether nobody may lead until the last-known members have reported where their logs end."""
+    return not partition.isr and not partition.elr and bool(partition.last_known_elr)
+
+
+def awaited_directories(partition: PartitionMetadata) -> list[int]:
+    """The brokers for whose missing log directories a partition without a leader waits."""
+    if not partition.held_in or not awaits_log_ends(partition):
+        return []
+    return _awaited(partition, partition.without_directory)
+
+
+def _awaited(partition: PartitionMetadata, without_log: frozenset[int]) -> list[int]:
+    """The last-known members among `without_log`, unless rung 5 tolerates them."""
+    missing = [r for r in partition.last_known_elr if r in without_log]
+    return [] if len(missing) == 1 < len(partition.last_known_elr) else missing
+
+
+def _eligible_and_last_known(
+    partition: PartitionMetadata,
+    isr: tuple[int, ...],
+    rules: ElectionRules,
+    lost_data: frozenset[int] = NOBODY,
+) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    """(ELR, last-known members) beside the new `isr`; both empty once enough are in sync."""
+    if len(isr) >= partition.required_in_sync(rules.min_insync_replicas):
+        return (), ()
+    before = {*partition.isr, *partition.elr}
+    left = [r for r in partition.replicas if r not in isr]
+    elr = tuple(r for r in left if r in before and r not in lost_data)
+    known = before.union(partition.last_known_elr).difference(elr)
+    return elr, tuple(r for r in left if r in known)

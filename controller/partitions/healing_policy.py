@@ -1,0 +1,51 @@
+"""The settings of healing: run-time values first, then the active controller's file. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from controller.metadata.rules import rules_of
+from controller.metadata.state import ALL_BROKERS, BROKER, ClusterState
+from controller.settings import ControllerSettings
+from ottla.core.broker_configs import (
+    HEALING_DELAY_MS,
+    HEALING_DISK_PERCENT,
+    HEALING_ENABLE,
+    HEALING_PAUSED,
+)
+from ottla.core.config_spec import ConfigSpec
+
+LEVEL: Final = 28
+"""The metadata.version from which all nodes know the command, the records and the reports."""
+SETTLE_MS: Final = 60_000
+
+
+@dataclass(frozen=True, slots=True)
+class Policy:
+    delay_ms: int
+    disk_percent_max: int
+    is_enabled: bool = True
+
+    @classmethod
+    def of(cls, state: ClusterState, settings: ControllerSettings) -> Policy:
+        is_on = _value(state, HEALING_ENABLE, settings.healing_enable) == "true"
+        return cls(
+            int(_value(state, HEALING_DELAY_MS, settings.healing_delay_ms)),
+            int(_value(state, HEALING_DISK_PERCENT, settings.healing_disk_percent_max)),
+            is_enabled=is_on and rules_of(state) >= LEVEL,
+        )
+
+    @property
+    def settle_ms(self) -> int:
+        """How long healing waits for further brokers after one has started."""
+        return min(SETTLE_MS, self.delay_ms)
+
+
+def is_paused(state: ClusterState) -> bool:
+    return _value(state, HEALING_PAUSED, False) == "true"
+
+
+def _value(state: ClusterState, spec: ConfigSpec, default: object) -> str:
+    values = state.configs.get((BROKER, ALL_BROKERS), {})
+    return values.get(spec.name, str(default)).strip().lower()

@@ -1,0 +1,111 @@
+"""Replicas whose broker has registered without the log directories that held them. Pure.
+
+An empty directory proves nothing (SAFETY.md, rule 21): the disk may be dead, or only not mounted.
+If a broker registers without one of its directories, or with an older copy of one, each of its
+partitions remembers all directories that the broker had (`PartitionMetadata.held_in`). The
+controller does not know which of them contained the log. The partition forgets them when:
+
+    the replica is in sync again          it has copied the log from a leader
+    all of them are back                  the disk is mounted
+    the broker reports records in one     the log was not in the missing directory
+
+Until then the replica's log is no reason to elect a leader (elections.py).
+
+A directory is an older copy if its mark has a broker epoch below `marked_epoch`. A missing
+directory is back only with the mark that it had, because an older copy gets a new mark by its use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from controller.generated import metadata_pb2 as pb
+from controller.metadata.state import BrokerRegistration, HeldIn, PartitionMetadata
+from ottla.core.identifiers import Uuid
+
+LOSSLESS_STOPS: Final = frozenset({pb.STOP_STATE_CLEAN, pb.STOP_STATE_PROCESS_CRASH})
+
+
+def marked_epoch(directories: Sequence[pb.DirectoryReport]) -> int:
+    """`BrokerRegistration.marked_epoch` of a broker that registers with these directories."""
+    return min(directory.broker_epoch for directory in directories)
+
+
+def with_directories(
+    partition: PartitionMetadata,
+    broker_id: int,
+    before: BrokerRegistration | None,
+    directories: Sequence[pb.DirectoryReport],
+) -> PartitionMetadata:
+    """The partition after a broker has reported `directories`, with the same epochs. `before` is
+    the broker's previous registration."""
+    reported = {directory.directory_id: directory for directory in directories}
+    held = [one for one in partition.held_in if one.broker_id == broker_id]
+    was_missing = bool(held)
+    if before is not None and not held:
+        held = [HeldIn(broker_id, directory_id) for directory_id in before.directory_ids]
+    own = [_compared(one, before, reported.get(one.directory_id)) for one in held]
+    if not any(one.is_missing for one in own):
+        own = []
+    elif not all(one.is_missing for one in own):
+        own = [replace(one, was_eligible=False) for one in own]
+    elif not was_missing and broker_id in (*partition.isr, *partition.elr):
+        own = [replace(one, was_eligible=True) for one in own]
+    others = (one for one in partition.held_in if one.broker_id != broker_id)
+    held_in = tuple(sorted((*others, *own), key=lambda one: one.broker_id))
+    return partition if held_in == partition.held_in else replace(partition, held_in=held_in)
+
+
+def returns_whole(
+    partition: PartitionMetadata, broker_id: int, directories: Sequence[pb.DirectoryReport]
+) -> bool:
+    """Whether a last-known member has all committed records again.
+
+    The member was eligible when its directories went missing, and they are back as they were. The
+    high watermark has not moved since then, or the replica would not be a last-known member.
+    """
+    reported = {directory.directory_id: directory for directory in directories}
+    held = [one for one in partition.held_in if one.broker_id == broker_id]
+    if not held or broker_id not in partition.last_known_elr:
+        return False
+    return all(
+        one.was_eligible
+        and (report := reported.get(one.directory_id)) is not None
+        and report.stop_state in LOSSLESS_STOPS
+        and _is_back(one, report)
+        for one in held
+    )
+
+
+def with_log_in(
+    partition: PartitionMetadata, broker_id: int, directory_id: Uuid
+) -> PartitionMetadata:
+    """The partition after a broker has reported records in a directory, with the same epochs."""
+    if HeldIn(broker_id, directory_id) not in partition.held_in:
+        return partition
+    others = tuple(one for one in partition.held_in if one.broker_id != broker_id)
+    return replace(partition, held_in=others)
+
+
+def _compared(
+    held: HeldIn, before: BrokerRegistration | None, report: pb.DirectoryReport | None
+) -> HeldIn:
+    if held.is_missing:
+        is_back = report is not None and _is_back(held, report)
+        return HeldIn(held.broker_id, held.directory_id) if is_back else held
+    if before is None:
+        return held
+    missing = replace(held, marked_epochs=(before.marked_epoch, before.broker_epoch))
+    is_there = report is not None and (
+        not report.HasField("broker_epoch") or report.broker_epoch >= before.marked_epoch
+    )
+    return held if is_there else missing
+
+
+def _is_back(held: HeldIn, report: pb.DirectoryReport) -> bool:
+    if held.marked_epochs is None or not report.HasField("broker_epoch"):
+        return True
+    lowest, highest = held.marked_epochs
+    return lowest <= report.broker_epoch <= highest
