@@ -34,12 +34,12 @@ from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
 from broker.server.settings.memory import fit_to_memory
 from ottla import __version__
-from ottla.core.characters import escape_unencodable_output, invisible_warning
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.core.logs import configure_logging, logs_json_to_stderr, reopen_log_file
-from ottla.core.operating_system import raise_descriptor_limit
-from ottla.core.redaction import without_secrets
+from ottla.core.system.logs import configure_logging, logs_json_to_stderr, reopen_log_file
+from ottla.core.system.operating_system import raise_descriptor_limit
+from ottla.core.text.characters import escape_unencodable_output, invisible_warning
+from ottla.core.text.redaction import without_secrets
 from storage.runtime.buffers import reuse_freed_buffers
 
 if TYPE_CHECKING:

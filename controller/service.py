@@ -52,7 +52,7 @@ from controller.state_machine import EVENTS_PER_TURN, Crossing
 from controller.tasks import single_error
 from ottla.core.clock import Clock, ClusterTime
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import Problem
+from ottla.core.health.problems import Problem
 from storage.runtime.interpreter import compute_in_thread
 
 logger = logging.getLogger(__name__)

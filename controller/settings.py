@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     HEALING_DELAY_MS,
     HEALING_DISK_PERCENT,
     HEALING_ENABLE,

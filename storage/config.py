@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import TypeVar
 
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     LOG_CLEANER_BACKOFF_MS,
     LOG_CLEANER_DEDUPE_BUFFER_SIZE,
     PRODUCER_ID_EXPIRATION_MS,

@@ -25,8 +25,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
-from ottla.core.broker_configs import CLUSTER_WIDE_ONLY
-from ottla.core.config_spec import ConfigSpec, ConfigType
+from ottla.core.configs.broker_configs import CLUSTER_WIDE_ONLY
+from ottla.core.configs.config_spec import ConfigSpec, ConfigType
 
 SETTING: Final = "ottla.setting"
 """Key of a field's metadata: the SettingSpec that the field declares."""
@@ -143,8 +143,8 @@ def run_time_setting(
 ) -> Any:
     """A field for a setting that can be changed while brokers run.
 
-    Such settings are declared in ottla/core/broker_configs.py, because the controller checks each
-    change.
+    Such settings are declared in ottla/core/configs/broker_configs.py, because the controller
+    checks each change.
     """
     default: Any = config.default
     match config.config_type:
@@ -196,5 +196,5 @@ def listener_values() -> Any:
 
 
 def update_mode(name: str) -> UpdateMode:
-    """How a setting of ottla/core/broker_configs.py is changed."""
+    """How a setting of ottla/core/configs/broker_configs.py is changed."""
     return UpdateMode.CLUSTER_WIDE if name in CLUSTER_WIDE_ONLY else UpdateMode.PER_BROKER

@@ -22,8 +22,8 @@ from typing import Final, NamedTuple, TypeAlias
 from broker.generated import archiving_pb2 as pb
 from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.errors import ProtocolError
+from ottla.core.health.problems import named
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import named
 from ottla.core.slicing import Work, paced
 
 TRANSACTION_TOPIC: Final = "__transaction_state"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ottla.core.problems import NAMES_MAX
+from ottla.core.health.problems import NAMES_MAX
 
 
 class Notes:

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from broker.archive.selection import wants_backup
 from controller.metadata.rules import rules_of
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.health.problems import Problem, ProblemKind, named
 from storage.archive.reading import ArchivedRecords, ArchiveReader
 from storage.log.retention import NO_HOLD, Hold
 from storage.runtime.lookups import NotDownloaded, Waiters, wake

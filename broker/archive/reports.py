@@ -12,7 +12,7 @@ from broker.archive.membership import list_pins
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.backup import BackupStatus, RestorePoint
 from ottla.core.slicing import Work, paced
-from ottla.core.units import time_text
+from ottla.core.text.units import time_text
 from storage.archive.manifests import cluster_ids
 from storage.archive.points import list_points
 from storage.archive.store import ArchiveError

@@ -24,7 +24,7 @@ from broker.archive.uploads.uploader import Commits, Uploader
 from broker.archive.view import ArchiveView
 from broker.generated import archiving_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.health.problems import Problem, ProblemKind, named
 from storage.archive import layout
 from storage.archive.store import (
     ArchiveError,

@@ -16,7 +16,7 @@ from functools import lru_cache
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from ottla.core.operating_system import PROCESS_FOLDER
+from ottla.core.system.operating_system import PROCESS_FOLDER
 
 _PROCESSES: Final = Path(PROCESS_FOLDER)
 _OWN: Final = _PROCESSES / "self"

@@ -15,16 +15,16 @@ from controller.decisions.bounds import check_values
 from controller.decisions.topic_commands import TopicNames
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import TOPIC
-from ottla.core.config_spec import shown
-from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.identifiers import NIL_UUID, Uuid, random_uuid
-from ottla.core.slicing import paced
-from ottla.core.topic_configs import (
+from ottla.core.configs.config_spec import shown
+from ottla.core.configs.topic_configs import (
     canonical_topic_configs,
     effective_topic_configs,
     topic_config_fault,
     topic_defaults,
 )
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import NIL_UUID, Uuid, random_uuid
+from ottla.core.slicing import paced
 
 OWN_METADATA_MS: Final = 2_000
 _NOT_FOUND: Final = (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)

@@ -45,8 +45,8 @@ from controller.tasks import single_error
 from controller.timeouts import UsualDelay
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import Problem
 from storage.directories.directory import StopState
 
 __all__ = [

@@ -2,8 +2,9 @@
 
 A call returns once every live broker has applied the change, or when the timeout expires. This
 broker has then applied the change too, unless it is cut off from the controller. A repeated change
-has no further effect. Values are stored in their canonical form (ottla/core/config_spec.py).
-A value that is never allowed does not leave this broker, since it may be a password.
+has no further effect. Values are stored in their canonical form
+(ottla/core/configs/config_spec.py). A value that is never allowed does not leave this broker, since
+it may be a password.
 """
 
 from __future__ import annotations
@@ -22,14 +23,14 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import quota_entity_message
 from controller.metadata.rules import RULES_FEATURE
 from controller.metadata.state import BROKER, CLIENT_METRICS, GROUP, TOPIC, QuotaEntity
-from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
-from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS
-from ottla.core.config_changes import ConfigChange, ConfigOperation
-from ottla.core.config_spec import ConfigSpec
+from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
+from ottla.core.configs.client_metrics_configs import CLIENT_METRICS_CONFIGS
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_spec import ConfigSpec
+from ottla.core.configs.group_configs import GROUP_CONFIGS
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.group_configs import GROUP_CONFIGS
 from ottla.core.slicing import paced, pause
-from ottla.core.topic_configs import TOPIC_CONFIGS
 
 _OPERATIONS: Final = {
     ConfigOperation.APPEND: pb.CONFIG_OPERATION_APPEND,

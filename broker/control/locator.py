@@ -18,9 +18,9 @@ from controller.active.registrations import RECOVER
 from controller.callers import NAMELESS
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ConfigError
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 
 if TYPE_CHECKING:
     from controller.generated.control_pb2_grpc import ControlAsyncStub

@@ -21,8 +21,8 @@ from controller.metadata.rules import rules_of
 from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
 from controller.partitions.elections import awaited_directories, awaits_log_ends
 from ottla.core.errors import ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import Problem, ProblemKind, named
 from ottla.core.slicing import Steps, each
 
 PartitionId = tuple[Uuid, int]

@@ -46,10 +46,10 @@ from controller.metadata.state import (
     TopicMetadata,
     TopicRemoved,
 )
-from ottla.core.acls import Acl, AclPermission
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.acls import Acl, AclPermission
+from ottla.core.security.scram import ScramMechanism
 from ottla.core.slicing import Steps, each, finish
 from storage.runtime.interpreter import untrack
 

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
-from ottla.core.config_spec import LONG_MAX
+from ottla.core.configs.config_spec import LONG_MAX
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import Steps, each
 

@@ -20,10 +20,10 @@ from controller.metadata.codec import (
     token_from_message,
 )
 from controller.metadata.state import DelegationToken
-from ottla.core.acls import Acl, AclFilter
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.core.scram import ScramCredential
+from ottla.core.security.acls import Acl, AclFilter
+from ottla.core.security.scram import ScramCredential
 from ottla.core.slicing import paced
 
 COMPARISONS_MAX: Final = 200_000

@@ -7,8 +7,8 @@ from typing import Final
 
 from controller.generated import control_pb2 as pb
 from ottla.core.clock import TOLERANCE_MS, Clock, ClusterClock, ClusterTime, cluster_clock_of
-from ottla.core.problems import Problem, ProblemKind
-from ottla.core.units import offset_text, time_text
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.text.units import offset_text, time_text
 
 _SYNCHRONIZE: Final = "synchronize that machine's clock, for example with NTP"
 

@@ -108,7 +108,7 @@ class TellResponse(_message.Message):
     @_builtins.property
     def skipped_offsets(self) -> _containers.ScalarMap[_builtins.int, _builtins.bytes]:
         """By the position in the request, for logs with recent transactions: the markers and aborted
-        records below the high watermark, as a little-endian integer (ottla/core/lag.py).
+        records below the high watermark, as a little-endian integer (ottla/core/health/lag.py).
         """
 
     def __init__(

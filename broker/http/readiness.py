@@ -25,7 +25,7 @@ from typing import Any, Final, Protocol
 from broker.http.routes import HttpRequest, HttpResponse, Route
 from controller.metadata.state import ClusterState, PartitionMetadata
 from ottla.core.clock import Clock
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 
 logger = logging.getLogger(__name__)
 
@@ -162,8 +162,8 @@ def controller_reasons(quorum: QuorumStanding) -> Iterator[str]:
 #         503 {"status": "not ready", "reasons": ["…", …]}
 # serving the same with "serving" and "not serving"; the query `after=ready` is `after_ready`
 #
-# While the node has problems (ottla/core/problems.py), both responses of `ready` also contain
-# "problems": [{"kind": "…", "cause": "…", "remedy": "…"}, …].
+# While the node has problems (ottla/core/health/problems.py), both responses of `ready` also
+# contain "problems": [{"kind": "…", "cause": "…", "remedy": "…"}, …].
 
 
 def health_routes(readiness: Readiness) -> Mapping[str, Route]:

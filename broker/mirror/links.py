@@ -21,10 +21,10 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from ottla.client import mirror
 from ottla.client.cluster import Cluster
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.health.problems import named
 from ottla.core.mirror import PROMOTED, Action, Link, LinkPlan, LinkRequest, Selection
-from ottla.core.problems import named
 
 ATTEMPTS_MAX: Final = 5
 NOTES_MAX: Final = 20

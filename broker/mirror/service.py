@@ -18,7 +18,7 @@ from broker.mirror.switches.late_writes import LateWrites
 from broker.mirror.switches.switching import Switching
 from broker.mirror.switches.tails import Tails
 from broker.mirror.syncing.runner import Runners
-from ottla.core.problems import Problem
+from ottla.core.health.problems import Problem
 
 logger = logging.getLogger(__name__)
 

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.mirror import MIRRORING, PROMOTED, STOPPED, LinkStatus, TopicStatus
-from ottla.core.problems import Problem, ProblemKind, named
-from ottla.core.units import time_text
+from ottla.core.text.units import time_text
 
 if TYPE_CHECKING:
     from broker.mirror.calls import AdminCall

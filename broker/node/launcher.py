@@ -22,7 +22,7 @@ from broker.api.handlers import load_all
 from broker.common.settings.declared import declared
 from broker.server.settings import NodeSettings
 from ottla.core.checks import check
-from ottla.core.operating_system import set_process_name, thread_count
+from ottla.core.system.operating_system import set_process_name, thread_count
 from ottla.tools.local.launcher import READY
 
 _MODULES: Final = (

@@ -25,7 +25,7 @@ from broker.common import memory_use
 from broker.common.settings.node import MemorySettings
 from broker.server.settings.memory import LIMIT_SETTING
 from ottla.core.clock import Clock
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from storage.runtime.buffers import return_freed_memory
 from storage.runtime.memory import MIB, REPORTED_MS, UNLIMITED, MemoryBudget
 

@@ -19,7 +19,7 @@ from broker.common.settings.declared import values
 from broker.common.settings.loading import with_values
 from broker.server.settings import NodeSettings
 from broker.server.settings.check import validate
-from ottla.core import broker_configs
+from ottla.core.configs import broker_configs
 from ottla.core.errors import ConfigError
 from storage.setting_fields import LISTENER_PREFIX
 

@@ -26,7 +26,7 @@ from functools import partial
 from typing import Final
 
 from broker.node.systemd import READY, STOPPING, Notify, reloading
-from ottla.core.operating_system import set_process_name
+from ottla.core.system.operating_system import set_process_name
 
 logger = logging.getLogger(__name__)
 

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from ottla.core.redaction import without_secrets
+from ottla.core.text.redaction import without_secrets
 
 READY: Final = "READY=1"
 STOPPING: Final = "STOPPING=1"

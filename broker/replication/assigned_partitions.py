@@ -27,10 +27,10 @@ from broker.replication.throttle import throttled_in
 from broker.replication.traffic import TopicTraffic
 from controller.metadata.rules import rules_of
 from controller.metadata.state import ALL_BROKERS, BROKER, TOPIC, PartitionMetadata, TopicMetadata
+from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import Steps, each, finish
-from ottla.core.topic_configs import topic_defaults
 from storage.config import LogConfig
 
 if TYPE_CHECKING:

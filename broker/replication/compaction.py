@@ -42,7 +42,7 @@ from broker.replication.feed import ReplicaFeed
 from broker.replication.state.partition_machine import PartitionMachine
 from controller.metadata.rules import rules_of
 from ottla.core.clock import Clock
-from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.health.problems import Problem, ProblemKind, named
 from storage.config import NEVER
 from storage.manifest.deletions import KEEP_ALL, Limits, Removed
 

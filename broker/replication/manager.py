@@ -50,8 +50,8 @@ from controller.tasks import start_in
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import Problem
 from storage.config import LogConfig
 from storage.damage.log_damage import Damage
 from storage.manifest.deletions import KEEP_ALL, Limits

@@ -61,7 +61,7 @@ class Partition(Replica):
         """The offsets of transaction markers and aborted records, which consumer lag omits.
 
         The result is a bit mask of the last 1,000 offsets below the high watermark (EXACT_OFFSETS
-        in ottla/core/lag.py). The highest bit is the newest offset.
+        in ottla/core/health/lag.py). The highest bit is the newest offset.
         """
         return self.usable_log.skipped.before(self.high_watermark)
 

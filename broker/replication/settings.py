@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     ALTER_LOG_DIRS_RATE,
     FOLLOWER_THROTTLED_RATE,
     LEADER_THROTTLED_RATE,

@@ -9,7 +9,7 @@ from typing import Final
 
 from broker.control.move_rates import has_own_throttle
 from controller.metadata.state import PartitionMetadata
-from ottla.core.topic_configs import (
+from ottla.core.configs.topic_configs import (
     FOLLOWER_THROTTLED_REPLICAS,
     LEADER_THROTTLED_REPLICAS,
 )

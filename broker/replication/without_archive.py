@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from controller.metadata.state import TOPIC
-from ottla.core.problems import Problem, ProblemKind, named
-from ottla.core.topic_configs import is_tiered
+from ottla.core.configs.topic_configs import is_tiered
+from ottla.core.health.problems import Problem, ProblemKind, named
 from storage.log.retention import Hold
 from storage.runtime.lookups import NotDownloaded
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from ottla.core.acls import CLUSTER_NAME, Operation, ResourceType
+from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
 from ottla.schemas.state import Change, InvalidRecord, parse_record
 
 

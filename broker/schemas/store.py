@@ -14,10 +14,10 @@ from broker.generated.gateway_pb2 import SchemaRecord, SchemasRequest, SchemasRe
 from broker.schemas.leader import SchemasLeader, read_only
 from controller.metadata.rules import level_fault
 from controller.metadata.state import TOPIC
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.topic_configs import BACKUP_ENABLE
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import Work, paced
-from ottla.core.topic_configs import BACKUP_ENABLE
 
 if TYPE_CHECKING:
     from broker.control.client import ControllerClient

@@ -26,8 +26,8 @@ from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
 from broker.schemas.validation_records import Named, frames
-from ottla.core.child_process import ChildProcess, python_command
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.system.child_process import ChildProcess, python_command
 from ottla.record.compression import Compression, decompress
 from ottla.schemas.formats import InvalidSchema, InvalidValue, Schema, Undecided, parse
 from ottla.schemas.state import Content

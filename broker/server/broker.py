@@ -56,10 +56,10 @@ from broker.shares.state.client import ShareStateClient
 from broker.shares.state.share_coordinator import ShareCoordinator
 from controller.active.fencing import refuses
 from controller.metadata.state import Endpoint
-from ottla.core.authorization import AccessRules
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import random_uuid
+from ottla.core.security.authorization import AccessRules
 from storage.compaction.compactor import Compactor
 from storage.manager.manager import LogManager
 from storage.vfs import OsVfs

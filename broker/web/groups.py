@@ -10,9 +10,9 @@ from broker.web.user_request import UserRequest
 from ottla.client.group_lag import ResetTarget, logs_of, plan_reset
 from ottla.client.group_progress import Positions, Progress, positions_of, progress_of
 from ottla.client.leaders import TopicPartition
-from ottla.core.acls import Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.positions import Position, check_offset, parse_partitions, parse_position
+from ottla.core.security.acls import Operation, ResourceType
+from ottla.core.text.positions import Position, check_offset, parse_partitions, parse_position
 
 RESET_PARTITIONS_MAX = 1_000
 

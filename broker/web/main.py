@@ -28,7 +28,7 @@ from broker.web.registry.app import Registry
 from broker.web.registry.replica import Replica
 from broker.web.threads import Threads
 from ottla import __version__
-from ottla.core.operating_system import set_process_name
+from ottla.core.system.operating_system import set_process_name
 
 logger = logging.getLogger(__name__)
 

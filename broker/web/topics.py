@@ -8,10 +8,10 @@ from broker.http.site.problems import Problem
 from broker.web.user_request import UserRequest
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.client.model import ConfigEntry, CreatedTopic
-from ottla.core.acls import Operation, ResourceType
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import topic_name_fault
-from ottla.core.units import setting_value
+from ottla.core.security.acls import Operation, ResourceType
+from ottla.core.text.units import setting_value
 
 
 def create_topic(

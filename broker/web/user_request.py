@@ -21,8 +21,8 @@ from broker.web.exchange import Exchange
 from ottla.client.leaders import TopicPartition
 from ottla.client.model import TopicDescription
 from ottla.client.options import ClientOptions
-from ottla.core.acls import CLUSTER_NAME, Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
 
 IDLE_MAX: Final = 256
 """Clients that are kept for later requests."""

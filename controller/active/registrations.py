@@ -14,8 +14,8 @@ from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
 from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import Problem, ProblemKind
 
 REFUSALS_MAX: Final = 16
 REPORTED_AFTER_MS: Final = 3_000

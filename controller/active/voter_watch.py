@@ -15,7 +15,7 @@ from controller.quorum.metadata_log import WatchedVoter
 from controller.tasks import repeat
 from controller.timeouts import Stall
 from ottla.core.clock import Clock
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 
 WATCH_MS: Final = 100
 NO_LEADER_MS: Final = 15_000

@@ -9,7 +9,8 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import acl_filter_from_message, acl_from_message, acl_message
 from controller.metadata.rules import check_access_level, level_fault
 from controller.metadata.state import AclAdded, AclRemoved, ClusterState, Record
-from ottla.core.acls import (
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import (
     CLUSTER_NAME,
     Acl,
     AclFilter,
@@ -18,8 +19,7 @@ from ottla.core.acls import (
     PatternType,
     ResourceType,
 )
-from ottla.core.authorization import host_fault
-from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.authorization import host_fault
 
 ACLS_MAX: Final = 100_000
 """Limit for the entries of a cluster. Every controller and every broker stores all of them."""

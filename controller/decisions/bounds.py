@@ -24,7 +24,7 @@ from collections.abc import Callable, Mapping, Sized
 from typing import Any, Final
 
 from controller.generated import metadata_pb2 as pb
-from ottla.core.config_spec import length_fault
+from ottla.core.configs.config_spec import length_fault
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 

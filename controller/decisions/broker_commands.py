@@ -42,10 +42,10 @@ from controller.partitions.missing_directories import (
     returns_whole,
     with_directories,
 )
-from ottla.core.broker_configs import DRAINED
+from ottla.core.configs.broker_configs import DRAINED
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import named
-from ottla.core.scram import ScramMechanism
+from ottla.core.health.problems import named
+from ottla.core.security.scram import ScramMechanism
 
 PRODUCER_ID_BLOCK: Final = 1000
 

@@ -33,20 +33,20 @@ from controller.metadata.state import (
 )
 from controller.partitions.demotion import is_demoted, preferred_leader
 from controller.partitions.elections import ElectionRules, Electorate, elect
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     DEMOTED,
     DRAINED,
     RUN_TIME_BROKER_CONFIGS,
     broker_configs_fault,
 )
-from ottla.core.client_metrics_configs import (
+from ottla.core.configs.client_metrics_configs import (
     CLIENT_METRICS_CONFIGS,
     INTERVAL_MS,
     MATCH,
     client_metrics_configs_fault,
 )
-from ottla.core.config_changes import ConfigOperation
-from ottla.core.config_spec import (
+from ottla.core.configs.config_changes import ConfigOperation
+from ottla.core.configs.config_spec import (
     ConfigSpec,
     ConfigType,
     length_fault,
@@ -55,9 +55,9 @@ from ottla.core.config_spec import (
     shown,
     split_list,
 )
+from ottla.core.configs.group_configs import GROUP_CONFIGS, group_configs_fault
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS, topic_change_fault, topic_configs_fault
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.group_configs import GROUP_CONFIGS, group_configs_fault
-from ottla.core.topic_configs import TOPIC_CONFIGS, topic_change_fault, topic_configs_fault
 
 GROUPS_MAX: Final = 10_000
 """Limit for groups with their own settings. Any client may name one, and all controllers store

@@ -47,11 +47,11 @@ from controller.metadata.state import (
     partition_records,
 )
 from controller.partitions.elections import ElectionRules, Electorate, Unable, elect
-from ottla.core.config_spec import shown
-from ottla.core.deleted_topics import parse_deleted_name
+from ottla.core.configs.config_spec import shown
+from ottla.core.configs.topic_configs import DELETION_PROTECTION
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.deleted_topics import parse_deleted_name
 from ottla.core.identifiers import Uuid, uuid_text
-from ottla.core.topic_configs import DELETION_PROTECTION
 
 REMEMBERED: Final = 10_000
 REMEMBERED_MAX: Final = 100_000

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import re2
 
-from ottla.core.client_metrics_configs import match_entries
+from ottla.core.configs.client_metrics_configs import match_entries
 
 _OPTIONS: Final = re2.Options()
 _OPTIONS.max_mem = 1 << 20

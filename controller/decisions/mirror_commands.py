@@ -41,10 +41,10 @@ from controller.metadata.state import (
     TopicMetadata,
     partition_records,
 )
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
+from ottla.core.configs.topic_configs import DELETION_PROTECTION, topic_change_fault
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, topic_name_fault
-from ottla.core.topic_configs import DELETION_PROTECTION, topic_change_fault
 
 LINKS_MAX: Final = 32
 RECORD_BYTES_MAX: Final = 512 << 10

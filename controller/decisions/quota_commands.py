@@ -23,9 +23,9 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import quota_entity_from_message
 from controller.metadata.rules import rules_of
 from controller.metadata.state import ClusterState, QuotaEntity, QuotasChanged, Record
-from ottla.core.config_spec import INT_MAX
+from ottla.core.configs.config_spec import INT_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.quota_types import CLIENT_ID, IP, QUOTA_TYPES, USER
+from ottla.core.security.quota_types import CLIENT_ID, IP, QUOTA_TYPES, USER
 
 ENTITIES_MAX: Final = 10_000
 """Limit for entities with quotas. Every controller and every broker stores all of them."""

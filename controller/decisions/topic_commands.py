@@ -30,10 +30,10 @@ from controller.partitions.placement import (
     place_replicas,
     with_even_first_replicas,
 )
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
+from ottla.core.configs.topic_configs import topic_configs_fault
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, topic_name_fault
-from ottla.core.topic_configs import topic_configs_fault
 
 PARTITIONS_MAX: Final = 10_000
 """Limit for the new partitions of one command, as in Kafka. It bounds the work of one decision."""

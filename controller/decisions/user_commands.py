@@ -21,7 +21,7 @@ from controller.metadata.state import (
     ScramCredentialRemoved,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 
 CREDENTIALS_MAX: Final = 100_000
 """Limit for the credentials of a cluster. Every controller and every broker stores all of them."""

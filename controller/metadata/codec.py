@@ -60,10 +60,17 @@ from controller.metadata.state import (
     TopicRemoved,
     Undeletion,
 )
-from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.acls import (
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from ottla.core.slicing import Steps, each, finish
 from storage.errors import NewerFormat
 

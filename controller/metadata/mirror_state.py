@@ -7,9 +7,9 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from fnmatch import fnmatchcase
 
+from ottla.core.configs.topic_configs import is_followed as is_followed
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
-from ottla.core.topic_configs import is_followed as is_followed
 
 
 @dataclass(frozen=True, slots=True)

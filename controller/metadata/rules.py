@@ -46,23 +46,23 @@ from controller.metadata.state import (
     TOPIC,
     ClusterState,
 )
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     ASSIGNMENT_INTERVALS,
     DEFAULT_ONLY_BROKER_CONFIGS,
     DEMOTED,
     DRAINED,
     HEALING_CONFIGS,
 )
-from ottla.core.config_spec import split_list
-from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.group_configs import (
+from ottla.core.configs.config_spec import split_list
+from ottla.core.configs.group_configs import (
     ASSIGNMENT_INTERVAL_MS,
     GROUP_CONFIGS,
     HEARTBEAT_INTERVAL_MS,
     SESSION_TIMEOUT_MS,
     SHARE_ASSIGNMENT_INTERVAL_MS,
 )
-from ottla.core.topic_configs import TOPIC_SETTINGS, is_tiered
+from ottla.core.configs.topic_configs import TOPIC_SETTINGS, is_tiered
+from ottla.core.errors import ErrorCode, ProtocolError
 
 RULES_FEATURE: Final = "metadata.version"
 LEVEL_MIN: Final = 7

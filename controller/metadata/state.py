@@ -34,10 +34,10 @@ from controller.metadata.mirror_state import (
     MirrorLinkRemoved,
     MirrorState,
 )
-from ottla.core.acls import Acl
 from ottla.core.checks import check
 from ottla.core.identifiers import Uuid
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.acls import Acl
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from storage.runtime.interpreter import untrack
 
 TOPIC: Final = "topic"

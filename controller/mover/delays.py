@@ -13,8 +13,8 @@ from controller.metadata.state import PartitionMetadata
 from controller.mover.disks import Disks
 from controller.mover.planning import Round, brokers_text
 from ottla.core.healing import Obstacle
-from ottla.core.problems import named
-from ottla.core.units import time_text
+from ottla.core.health.problems import named
+from ottla.core.text.units import time_text
 
 STALLED_MS: Final = 600_000
 TEXTS_MAX: Final = 10

@@ -22,7 +22,7 @@ from controller.mover.planning import MOVES_MAX, Planned, Round, brokers_text, i
 from controller.partitions.healing_policy import is_paused
 from ottla.core.healing import HealingMove, HealingStatus, Obstacle
 from ottla.core.reassignment.planner import Change, Wishes
-from ottla.core.units import time_text
+from ottla.core.text.units import time_text
 
 COPIES_MAX: Final = 50
 COPY_BYTES_MAX: Final = 1 << 30

@@ -26,7 +26,7 @@ from controller.settings import ControllerSettings
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.healing import HealingStatus, Obstacle
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from storage.runtime.interpreter import compute_in_thread
 
 if TYPE_CHECKING:

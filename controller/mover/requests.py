@@ -20,10 +20,10 @@ from controller.metadata.state import ClusterState
 from controller.mover.delays import records_at_risk
 from controller.mover.disks import Disks, all_free_space
 from ottla.core import moves
-from ottla.core.config_spec import LONG_MAX, shown
+from ottla.core.configs.config_spec import LONG_MAX, shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.reassignment.planner import Change
-from ottla.core.units import bytes_text
+from ottla.core.text.units import bytes_text
 
 _KINDS: Final = {kind.name.lower(): kind for kind in GoalKind if kind is not GoalKind.REPLACE}
 

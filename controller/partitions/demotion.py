@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from controller.metadata.state import BROKER, ClusterState, ConfigsChanged, PartitionMetadata
-from ottla.core.broker_configs import DEMOTED, DRAINED
+from ottla.core.configs.broker_configs import DEMOTED, DRAINED
 
 
 def is_demoted(values: Mapping[str, str]) -> bool:

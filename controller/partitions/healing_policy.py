@@ -8,13 +8,13 @@ from typing import Final
 from controller.metadata.rules import rules_of
 from controller.metadata.state import ALL_BROKERS, BROKER, ClusterState
 from controller.settings import ControllerSettings
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     HEALING_DELAY_MS,
     HEALING_DISK_PERCENT,
     HEALING_ENABLE,
     HEALING_PAUSED,
 )
-from ottla.core.config_spec import ConfigSpec
+from ottla.core.configs.config_spec import ConfigSpec
 
 LEVEL: Final = 28
 """The metadata.version from which all nodes know the command, the records and the reports."""

@@ -27,8 +27,8 @@ from controller.quorum.inbox import Admit, CreateQuorum, Event
 from controller.quorum.status_calls import StatusCalls, Statuses
 from controller.quorum.voter_set import HOST_BYTES_MAX, VoterNode, founders
 from ottla.core.addresses import Address
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import NIL_UUID
-from ottla.core.problems import Problem, ProblemKind
 
 logger = logging.getLogger(__name__)
 

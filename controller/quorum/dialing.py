@@ -29,8 +29,8 @@ from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
 from ottla.core.clock import SystemClock
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import Problem, ProblemKind
 
 _log = logging.getLogger(__name__)
 

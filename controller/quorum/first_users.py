@@ -31,7 +31,7 @@ from controller.image import MetadataImage
 from controller.metadata.codec import scram_credential_message
 from controller.quorum.journal_format import refuse_newer_mark
 from ottla.core.errors import ConfigError
-from ottla.core.scram import ScramCredential, ScramMechanism, new_salt, salted_password
+from ottla.core.security.scram import ScramCredential, ScramMechanism, new_salt, salted_password
 from storage.vfs import Vfs, read_file, replace_file
 
 logger = logging.getLogger(__name__)

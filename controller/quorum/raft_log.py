@@ -37,9 +37,9 @@ from controller.quorum.voter_thread import VoterThread
 from ottla.core.addresses import Address
 from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, InvariantError, OttlaError, ProtocolError
+from ottla.core.health.ok_to_stop import VoterState
+from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
-from ottla.core.ok_to_stop import VoterState
-from ottla.core.problems import Problem
 from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)

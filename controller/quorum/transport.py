@@ -28,7 +28,7 @@ from controller.quorum.messages import Events, Identity, Message
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
-from ottla.core.problems import Problem
+from ottla.core.health.problems import Problem
 
 __all__ = ["Identity", "QuorumTls", "Transport"]
 

@@ -58,9 +58,9 @@ from controller.quorum.voter_set import VoterSet, founders
 from controller.timeouts import Stall
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError
+from ottla.core.health.ok_to_stop import VoterState
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import Uuid
-from ottla.core.ok_to_stop import VoterState
-from ottla.core.problems import Problem, ProblemKind
 from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)

@@ -7,15 +7,15 @@ from collections.abc import Iterable, Mapping
 from broker.common.settings.declared import declared, text_of
 from broker.server.settings import NodeSettings
 from docs.generator.tables import NOTICE, table
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     CLUSTER_WIDE_ONLY,
     DEFAULT_ONLY_BROKER_CONFIGS,
     TOPIC_DEFAULTS,
 )
-from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS
-from ottla.core.config_spec import ConfigSpec
-from ottla.core.group_configs import GROUP_CONFIGS
-from ottla.core.topic_configs import TOPIC_CONFIGS
+from ottla.core.configs.client_metrics_configs import CLIENT_METRICS_CONFIGS
+from ottla.core.configs.config_spec import ConfigSpec
+from ottla.core.configs.group_configs import GROUP_CONFIGS
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from storage.setting_fields import SettingSpec, UpdateMode
 
 INTRODUCTION = """# Settings

@@ -11,8 +11,8 @@ from typing import Final
 from crc32c import crc32c
 
 from ottla.core.errors import DecodeError
-from ottla.core.operating_system import prefer_huge_pages
 from ottla.core.slicing import paced
+from ottla.core.system.operating_system import prefer_huge_pages
 from ottla.record.batch import BatchHeader, crc_matches, iter_headers
 from ottla.record.control import ControlRecordType
 from storage.archive.store import Store, StoreError

@@ -23,10 +23,10 @@ from functools import partial
 from typing import Protocol, TypeAlias
 
 from ottla.core.backoff import Backoff
-from ottla.core.child_process import python_command
 from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.slicing import for_each
+from ottla.core.system.child_process import python_command
 from storage import names
 from storage.compaction.job import (
     CleanedSegment,

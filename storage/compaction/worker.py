@@ -10,7 +10,7 @@ import os
 import sys
 
 from ottla.core.errors import DecodeError
-from ottla.core.operating_system import end_with_parent
+from ottla.core.system.operating_system import end_with_parent
 from storage.compaction.cleaner import clean
 from storage.compaction.job import CompactionJob, encode_outcome
 from storage.vfs import OsVfs

@@ -14,8 +14,8 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import Uuid, random_uuid
-from ottla.core.problems import Problem, ProblemKind
 from storage import names
 from storage.directories import marks
 from storage.directories.directory import LogDirectory

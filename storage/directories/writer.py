@@ -30,7 +30,12 @@ from queue import SimpleQueue
 from typing import Final, Generic, Protocol, TypeAlias, TypeVar
 
 from ottla.core.clock import Clock
-from ottla.core.operating_system import core_getter, memory_bytes, move_to_this_core, open_semaphore
+from ottla.core.system.operating_system import (
+    core_getter,
+    memory_bytes,
+    move_to_this_core,
+    open_semaphore,
+)
 from storage.runtime.memory import Use, budget
 from storage.segments.write_queue import BRIEF_BYTES_MAX, WRITE_BACK_BYTES, QueuedFile, WriteQueue
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ottla.core.errors import DecodeError
-from ottla.core.lag import SkippedOffsets
+from ottla.core.health.lag import SkippedOffsets
 from ottla.record.batch import HEADER_SIZE, read_header
 from storage.producers.markers import is_abort
 from storage.producers.replayer import marker_at

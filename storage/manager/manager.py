@@ -28,8 +28,8 @@ from functools import partial
 
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import Problem
 from storage import names
 from storage.checkpoints.cache import Checkpoints, LogKey
 from storage.config import LogConfig

@@ -24,8 +24,8 @@ from typing import Final, TypeVar
 
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import NIL_UUID, Uuid
-from ottla.core.problems import Problem, ProblemKind
 from storage import names
 from storage.checkpoints.cache import Checkpoints, LogKey
 from storage.directories import marks

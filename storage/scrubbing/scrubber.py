@@ -19,7 +19,7 @@ from typing import Final, Protocol, TypeVar
 
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.health.problems import Problem, ProblemKind, named
 from storage import names
 from storage.directories import marks
 from storage.directories.directory import LogDirectory

@@ -13,7 +13,7 @@ from typing import Final
 
 from crc32c import crc32c
 
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from storage.vfs import Vfs, read_file
 
 STATE_NAME: Final = "scrub.state"

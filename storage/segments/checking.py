@@ -13,8 +13,8 @@ import mmap
 from functools import cache
 from typing import Final
 
-from ottla.core.operating_system import read_ahead
 from ottla.core.slicing import FREE_STEPS, TooLong, current_work, pause, wait
+from ottla.core.system.operating_system import read_ahead
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD
 from storage.errors import DamagedBatch
 from storage.names import final_path

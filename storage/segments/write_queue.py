@@ -24,7 +24,7 @@ from itertools import islice
 from types import SimpleNamespace
 from typing import Final, Protocol, TypeAlias
 
-from ottla.core.operating_system import write_back
+from ottla.core.system.operating_system import write_back
 from storage.errors import DISK_FULL, is_shortage
 from storage.vfs import Buffer, VfsFile, write_all
 

@@ -17,7 +17,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Final, TypeVar
 
-from ottla.core.operating_system import read_without_waiting, write_directly
+from ottla.core.system.operating_system import read_without_waiting, write_directly
 from storage.vfs.interface import Buffer, VfsFile
 
 T = TypeVar("T")

@@ -10,7 +10,7 @@ import sys
 import uuid
 from pathlib import Path
 
-from ottla.core import operating_system
+from ottla.core.system import operating_system
 from storage.vfs.interface import Buffer, OpenMode
 from storage.vfs.page_cache import NotCached, read_if_cached, this_thread
 

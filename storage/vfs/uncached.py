@@ -13,7 +13,7 @@ import os
 from contextlib import closing
 from typing import Final
 
-from ottla.core.operating_system import DIRECT_BYTES, open_for_direct_reads
+from ottla.core.system.operating_system import DIRECT_BYTES, open_for_direct_reads
 from storage.vfs.interface import OpenMode, Vfs, VfsFile
 
 UNREADABLE_PAGES_MAX: Final = 16

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
 from ottla.tools.local.ports import free_ports
 from tests.support.http import web

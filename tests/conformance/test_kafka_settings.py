@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 import pytest
 
-from ottla.core.config_spec import ConfigSpec
-from ottla.core.group_configs import GROUP_CONFIGS, STREAMS_ASSIGNOR_NAME
-from ottla.core.topic_configs import SCHEMA_CONFIGS, TOPIC_CONFIGS
+from ottla.core.configs.config_spec import ConfigSpec
+from ottla.core.configs.group_configs import GROUP_CONFIGS, STREAMS_ASSIGNOR_NAME
+from ottla.core.configs.topic_configs import SCHEMA_CONFIGS, TOPIC_CONFIGS
 from tests.support.kafka.apache_kafka import documented_settings
 
 

@@ -11,7 +11,14 @@ import pytest
 
 from ottla.client import Admin, Security
 from ottla.client.errors import UnsupportedApiError
-from ottla.core.acls import CLUSTER_NAME, Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import (
+    CLUSTER_NAME,
+    Acl,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
 from tests.support.kafka.apache_kafka import ApacheKafka
 from tests.support.mirror.observer import Observer, assert_same_records, wait_copied
 from tests.support.mirror.pair import Side

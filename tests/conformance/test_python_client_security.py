@@ -11,8 +11,15 @@ from pathlib import Path
 import pytest
 
 from ottla.client import Admin, AuthenticationError, Consumer, Producer, Security
-from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
-from ottla.core.authorization import AccessRules
+from ottla.core.security.acls import (
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
+from ottla.core.security.authorization import AccessRules
 from tests.support.kafka.apache_kafka import ApacheKafka
 from tests.support.waiting import attempts, wait_until
 

@@ -14,9 +14,9 @@ from ottla.client.admin import Admin
 from ottla.client.connection import Connection
 from ottla.client.options import ClientOptions
 from ottla.client.security import Security
-from ottla.core.acls import Acl, AclFilter
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import Acl, AclFilter
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages.consumer_group_heartbeat_request import ConsumerGroupHeartbeatRequest
 from ottla.protocol.messages.delete_groups_request import DeleteGroupsRequest

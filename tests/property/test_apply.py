@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from ottla.client.configs import ResourceKind
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.tools.apply import plan as steps
 from ottla.tools.apply.model import (
     SECTIONS,

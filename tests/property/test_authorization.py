@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import event, given, settings
 from hypothesis import strategies as st
 
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
-from ottla.core.authorization import AccessRules
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.authorization import AccessRules
 from tests.support.examples import examples
 from tests.support.security import simple_authorization as simple
 

@@ -12,7 +12,7 @@ from broker.server.settings.check import validate
 from broker.server.settings.kafka.conversion import convert
 from broker.server.settings.kafka.report import report
 from ottla.core.errors import ConfigError
-from ottla.core.properties import parse_properties
+from ottla.core.text.properties import parse_properties
 
 SECRET = "hunter2"
 UNITS_MS = {

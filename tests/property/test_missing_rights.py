@@ -17,8 +17,15 @@ import pytest
 from broker.api.handlers import load_all
 from broker.api.network.dispatch import Dispatcher
 from broker.api.security.session import Session
-from ottla.core.acls import WILDCARD, Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import (
+    WILDCARD,
+    Acl,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
 from ottla.protocol.api import ApiKey
 from tests.support.broker.error_codes import error_codes
 from tests.support.broker.lagging_broker import CLIENT, Broker, id_paths

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ottla.core.errors import ConfigError
-from ottla.core.positions import parse_partitions, parse_position
+from ottla.core.text.positions import parse_partitions, parse_position
 from ottla.tools.search.json_path import parse_path
 from tests.support.examples import examples
 

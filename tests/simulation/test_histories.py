@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from storage.archive import layout
 from storage.generated.archive_pb2 import Pin
 from tests.simulation.archive.settings import TIERED

@@ -9,7 +9,7 @@ from broker.control.client import ControllerClient
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE, rules_of
 from ottla.core.errors import ErrorCode
-from ottla.core.quota_types import IP
+from ottla.core.security.quota_types import IP
 
 if TYPE_CHECKING:
     from tests.simulation.clients import Client

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from ottla.cli.status_view import finding_json
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from ottla.tools.local import doctor, health, procedures
 from ottla.tools.local.checklist import with_checklist
 from ottla.tools.local.doctor import BrokerPlace, ClusterFacts, ReportedProblem, diagnose

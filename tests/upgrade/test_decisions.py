@@ -15,9 +15,9 @@ from controller.decisions.features import FEATURES
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import encode_snapshot
 from controller.metadata.state import ClusterState
-from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
-from ottla.core.group_configs import GROUP_CONFIGS
-from ottla.core.topic_configs import TOPIC_CONFIGS
+from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
+from ottla.core.configs.group_configs import GROUP_CONFIGS
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from tests.property import cluster_state_machine
 from tests.upgrade.decide import COMMAND, SNAPSHOT
 from tests.upgrade.decisions import Commands, differences

@@ -15,9 +15,9 @@ from broker.api.audit.partitions import Leaf, Place, Results, leaves, split
 from broker.api.audit.refusals import first_error, name_of
 from broker.api.audit.summary import summary, word
 from broker.api.configs.resources import BROKER_TYPE, KINDS
-from ottla.core.accounts import USERS
-from ottla.core.acls import ResourceType
-from ottla.core.archive_names import ARCHIVE, CLOCK, MIRROR, MOVES, SCRUB
+from ottla.core.extensions.archive_names import ARCHIVE, CLOCK, MIRROR, MOVES, SCRUB
+from ottla.core.security.accounts import USERS
+from ottla.core.security.acls import ResourceType
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 

@@ -14,17 +14,17 @@ from enum import IntEnum
 from typing import Any, Final
 
 from broker.api.audit.entry import cut
-from ottla.core.accounts import CUT_OFF, JOIN, LEAVE
-from ottla.core.acls import AclPermission, Operation, PatternType, ResourceType
-from ottla.core.archive_names import ARGUMENTS, MIRROR_ARGUMENTS, SCRUB_ARGUMENTS
-from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
-from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS
-from ottla.core.config_changes import ConfigOperation
-from ottla.core.deleted_topics import UNDELETE
-from ottla.core.group_configs import GROUP_CONFIGS
-from ottla.core.scram import ScramMechanism
+from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
+from ottla.core.configs.client_metrics_configs import CLIENT_METRICS_CONFIGS
+from ottla.core.configs.config_changes import ConfigOperation
+from ottla.core.configs.group_configs import GROUP_CONFIGS
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
+from ottla.core.extensions.archive_names import ARGUMENTS, MIRROR_ARGUMENTS, SCRUB_ARGUMENTS
+from ottla.core.extensions.deleted_topics import UNDELETE
+from ottla.core.security.accounts import CUT_OFF, JOIN, LEAVE
+from ottla.core.security.acls import AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.scram import ScramMechanism
 from ottla.core.slicing import pause
-from ottla.core.topic_configs import TOPIC_CONFIGS
 
 ITEMS_MAX: Final = 100
 """Longer lists are cut."""

@@ -19,8 +19,8 @@ from broker.api.configs.tiering import Broker, check_tiering
 from broker.control.commands import ask
 from controller.decisions.bounds import check_count
 from controller.metadata.state import GROUP, TOPIC
-from ottla.core.config_changes import ConfigChange
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_changes import ConfigChange
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 

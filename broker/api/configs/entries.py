@@ -27,15 +27,15 @@ from controller.generated import control_pb2
 from controller.metadata.rules import rules_of
 from controller.metadata.state import ALL_BROKERS, BROKER, MIN_INSYNC_REPLICAS, ClusterState
 from ottla import __version__
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     ALTER_LOG_DIRS_RATE,
     FOLLOWER_THROTTLED_RATE,
     LEADER_THROTTLED_RATE,
     RUN_TIME_BROKER_CONFIGS,
 )
-from ottla.core.config_spec import VALUE_CHARACTERS_MAX, ConfigSpec, ConfigType
-from ottla.core.problems import PROBLEMS_SETTING, Problem
-from ottla.core.redaction import without_secrets
+from ottla.core.configs.config_spec import VALUE_CHARACTERS_MAX, ConfigSpec, ConfigType
+from ottla.core.health.problems import PROBLEMS_SETTING, Problem
+from ottla.core.text.redaction import without_secrets
 from ottla.protocol.messages.describe_configs_response import (
     DescribeConfigsResourceResult,
     DescribeConfigsSynonym,

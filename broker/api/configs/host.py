@@ -10,8 +10,8 @@ from functools import cache
 from typing import Final
 
 from controller.settings import ControllerSettings
-from ottla.core.host import HostReport
-from ottla.core.operating_system import PLATFORM, mount_identity
+from ottla.core.health.host import HostReport
+from ottla.core.system.operating_system import PLATFORM, mount_identity
 
 _SECONDS_MAX: Final = 2.0
 _VOLATILE: Final = ("tmpfs", "ramfs", "overlay", "fuse.fuse-overlayfs")

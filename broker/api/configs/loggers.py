@@ -16,8 +16,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from broker.common import resolved
-from ottla.core.config_changes import ConfigChange, ConfigOperation
-from ottla.core.config_spec import ConfigType, shown
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_spec import ConfigType, shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResourceResult
 

@@ -9,14 +9,14 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Protocol
 
 from controller.metadata.state import TOPIC
-from ottla.core.config_spec import split_list
-from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.topic_configs import (
+from ottla.core.configs.config_spec import split_list
+from ottla.core.configs.topic_configs import (
     REMOTE_STORAGE_ENABLE,
     effective_topic_configs,
     is_tiered,
     topic_defaults,
 )
+from ottla.core.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache

@@ -1,4 +1,4 @@
-"""The parts of DescribeConfigs and IncrementalAlterConfigs for users (`ottla.core.accounts`).
+"""DescribeConfigs and IncrementalAlterConfigs for users (`ottla.core.security.accounts`).
 
 to describe users                    Describe on the cluster, or nothing for oneself
 to change groups, or cut a user off  Alter on the cluster, as for passwords
@@ -23,11 +23,11 @@ from broker.control.commands import ask
 from controller.decisions.account_commands import GROUPS_MAX
 from controller.decisions.bounds import check_count
 from controller.generated import metadata_pb2 as pb
-from ottla.core.accounts import CURRENT_PASSWORD, CUT_OFF, JOIN, LEAVE, USERS, Account
-from ottla.core.config_changes import ConfigOperation
-from ottla.core.config_spec import ConfigType
+from ottla.core.configs.config_changes import ConfigOperation
+from ottla.core.configs.config_spec import ConfigType
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.accounts import CURRENT_PASSWORD, CUT_OFF, JOIN, LEAVE, USERS, Account
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from ottla.core.slicing import paced
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResourceResult
 from ottla.protocol.messages.incremental_alter_configs_response import (

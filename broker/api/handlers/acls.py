@@ -24,8 +24,8 @@ from broker.control.commands import ask
 from broker.control.security_admin import AclResult
 from controller.decisions.bounds import check_count
 from controller.metadata.rules import rules_of
-from ottla.core.acls import Acl, AclFilter, AclPermission, PatternType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import Acl, AclFilter, AclPermission, PatternType
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_acls_request import AclCreation, CreateAclsRequest

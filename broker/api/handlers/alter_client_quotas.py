@@ -9,7 +9,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import ask, repeated
 from controller.decisions.bounds import check_count
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.quota_types import QUOTA_TYPES
+from ottla.core.security.quota_types import QUOTA_TYPES
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import alter_client_quotas_response as wire

@@ -15,8 +15,8 @@ from broker.api.configs.group_bounds import GroupBounds
 from broker.api.configs.resources import access_to_configs, check_access
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation
-from ottla.core.config_changes import ConfigChange, ConfigOperation
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey

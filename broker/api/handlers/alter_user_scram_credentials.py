@@ -13,7 +13,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import ask
 from controller.decisions.bounds import check_count
 from ottla.core.errors import ErrorCode
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.alter_user_scram_credentials_request import (

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.calls import check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
-from ottla.core.archive_names import CLOCK
 from ottla.core.clock import cluster_clock_of
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.archive_names import CLOCK
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -25,10 +25,10 @@ from broker.api.security.permissions import Permission
 from broker.control.commands import ask, bounded_timeout, repeated
 from broker.control.requests import NewTopic, TopicResult
 from controller.decisions.bounds import check_count
-from ottla.core.deleted_topics import UNDELETE
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.deleted_topics import UNDELETE
 from ottla.core.slicing import paced
-from ottla.core.topic_configs import TOPIC_CONFIGS
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_request import CreatableTopic, CreateTopicsRequest
 from ottla.protocol.messages.create_topics_response import (

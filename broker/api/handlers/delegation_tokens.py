@@ -22,9 +22,9 @@ from broker.api.security.session import Session
 from broker.control.commands import ask
 from controller.decisions.bounds import check_count
 from controller.metadata.state import DelegationToken
-from ottla.core.authorization import Rule
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.authorization import Rule
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_delegation_token_request import CreateDelegationTokenRequest

@@ -15,9 +15,9 @@ from broker.api.quotas.client_quotas import MutationQuota
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.control.commands import ask, bounded_timeout, repeated
-from ottla.core.config_spec import shown
-from ottla.core.deleted_topics import parse_deleted_name
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.deleted_topics import parse_deleted_name
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey

@@ -1,4 +1,4 @@
-"""The parts of DescribeConfigs and CreateTopics for deleted topics (`ottla.core.deleted_topics`).
+"""DescribeConfigs and CreateTopics for deleted topics (`ottla.core.extensions.deleted_topics`).
 
     to list a deleted topic       Describe on its name
     to undelete it                Create on the name that it gets, Delete on the name that it had
@@ -16,9 +16,9 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
 from broker.control.requests import NewTopic, Undelete
 from controller.decisions.deletion_commands import not_undeletable
-from ottla.core.config_spec import ConfigType
-from ottla.core.deleted_topics import UNDELETE, UndeletableTopic, deleted_name
+from ottla.core.configs.config_spec import ConfigType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.deleted_topics import UNDELETE, UndeletableTopic, deleted_name
 from ottla.core.identifiers import uuid_from_text
 from ottla.core.slicing import paced
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResourceResult

@@ -13,7 +13,7 @@ from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from controller.metadata.state import QuotaEntity
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.quota_types import IP, QUOTA_TYPES
+from ottla.core.security.quota_types import IP, QUOTA_TYPES
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_client_quotas_request import (

@@ -50,21 +50,21 @@ from broker.control.commands import ask
 from broker.shares.state.interfaces import ShareKey
 from controller.decisions.bounds import check_count
 from controller.metadata.state import ALL_BROKERS, CLIENT_METRICS, GROUP, TOPIC
-from ottla.core.accounts import USERS
-from ottla.core.archive_names import MIRROR_SETTING, RETENTION_SUSPENDED
-from ottla.core.client_metrics_configs import CLIENT_METRICS_CONFIGS
-from ottla.core.config_spec import ConfigType
-from ottla.core.deleted_topics import LISTING
+from ottla.core.configs.client_metrics_configs import CLIENT_METRICS_CONFIGS
+from ottla.core.configs.config_spec import ConfigType
+from ottla.core.configs.group_configs import GROUP_CONFIGS
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.group_configs import GROUP_CONFIGS
-from ottla.core.hidden import HIDDEN
-from ottla.core.host import HOST_SETTING
-from ottla.core.in_flight import ENTRIES_PER_REQUEST_MAX, InFlight, partition_named
-from ottla.core.load import LOAD_SETTING
-from ottla.core.problems import PROBLEMS_SETTING
-from ottla.core.registry_address import REGISTRY
+from ottla.core.extensions.archive_names import MIRROR_SETTING, RETENTION_SUSPENDED
+from ottla.core.extensions.deleted_topics import LISTING
+from ottla.core.extensions.hidden import HIDDEN
+from ottla.core.extensions.in_flight import ENTRIES_PER_REQUEST_MAX, InFlight, partition_named
+from ottla.core.extensions.registry_address import REGISTRY
+from ottla.core.health.host import HOST_SETTING
+from ottla.core.health.load import LOAD_SETTING
+from ottla.core.health.problems import PROBLEMS_SETTING
+from ottla.core.security.accounts import USERS
 from ottla.core.slicing import paced, pause
-from ottla.core.topic_configs import TOPIC_CONFIGS
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,

@@ -12,7 +12,7 @@ from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.control.commands import repeated
 from ottla.core.errors import ErrorCode
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 from ottla.core.slicing import paced, paced_sorted
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_user_scram_credentials_request import (

@@ -12,9 +12,9 @@ from broker.api.handlers.calls import check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from controller.metadata.rules import level_fault
 from controller.partitions.healing_policy import LEVEL
-from ottla.core.archive_names import HEALING
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.archive_names import HEALING
 from ottla.core.healing import HealingStatus
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""The part of DescribeConfigs that reports whether rights shorten a list (`ottla.core.hidden`).
+"""Reports in DescribeConfigs whether rights shorten a list (`ottla.core.extensions.hidden`).
 
 Each question needs a right that its command needs anyway:
 
@@ -17,7 +17,7 @@ from broker.api.security.access import CLUSTER_NAME, Access, Operation, Resource
 from broker.api.security.permissions import Permission
 from broker.coordinators.groups.requests import FetchRequest
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.hidden import Listing
+from ottla.core.extensions.hidden import Listing
 from ottla.core.slicing import paced
 from ottla.protocol.messages.describe_configs_response import (
     DescribeConfigsResponse,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from broker.control.metadata_cache import MetadataCache
     from broker.mirror.service import MirrorService
-    from ottla.core.problems import Problem
+    from ottla.core.health.problems import Problem
 
 
 class LazyMirror:

@@ -15,9 +15,9 @@ from broker.api.security.access import CLUSTER_NAME, Access, Operation, Resource
 from broker.api.security.permissions import Permission
 from broker.api.security.visible_topics import VisibleTopics
 from controller.decisions.mirror_commands import check_level
-from ottla.core.archive_names import MIRROR, MIRROR_ARGUMENTS
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.archive_names import MIRROR, MIRROR_ARGUMENTS
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

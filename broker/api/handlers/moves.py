@@ -18,10 +18,10 @@ from broker.api.security.access import CLUSTER_NAME, Access, Operation, Resource
 from broker.api.security.visible_topics import DESCRIBABLE, VisibleTopics
 from controller.decisions.broker_commands import check_unregistration
 from controller.metadata.rules import level_fault
-from ottla.core.archive_names import MOVES, MOVES_ARGUMENTS
 from ottla.core.backup import as_json
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.archive_names import MOVES, MOVES_ARGUMENTS
 from ottla.core.moves import ARGUMENT_PARTS_MAX, LEVEL, Action, Arguments, Holdings
 from ottla.core.slicing import Work, paced
 from storage.runtime.interpreter import compute_in_thread

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.calls import arguments_of, check_right, json_call
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.visible_topics import VisibleTopics
-from ottla.core.archive_names import SCRUB, SCRUB_ARGUMENTS
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.extensions.archive_names import SCRUB, SCRUB_ARGUMENTS
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.scrub import Action, Arguments, DamagedRange, DirectoryStatus, ScrubStatus
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from broker.api.security.guesses import Guesses
 from broker.common.measures import ErrorCounts
 from broker.control.topic_creation import TopicCreation
 from broker.coordinators.transactions.transaction_coordinator import ProducerIds
-from ottla.core.load import BrokerLoad
-from ottla.core.problems import Problem
+from ottla.core.health.load import BrokerLoad
+from ottla.core.health.problems import Problem
 from ottla.core.slicing import SharedTurns
 
 if TYPE_CHECKING:
@@ -118,7 +118,7 @@ class BrokerServices:
     load: Callable[[], BrokerLoad] | None = None
     """Returns how near the broker is to its CPU limit."""
     registry_address: Callable[[], dict[str, str]] = dict
-    """Returns the entries of ottla/core/registry_address.py."""
+    """Returns the entries of ottla/core/extensions/registry_address.py."""
     archive: Archive | None = None
     mirror: LazyMirror | None = None
     repair: RepairService | None = None

@@ -1,4 +1,4 @@
-"""The entries of DescribeConfigs that show whether a member reads (ottla/core/silence.py)."""
+"""The entries of DescribeConfigs that show whether a member reads (`ottla.core.health.silence`)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from broker.api.configs.entries import of_report
 from broker.api.security.access import Operation, ResourceType
-from ottla.core.silence import Reading, Silence
+from ottla.core.health.silence import Reading, Silence
 from ottla.core.slicing import paced
 
 if TYPE_CHECKING:

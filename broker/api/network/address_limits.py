@@ -9,7 +9,7 @@ import logging
 import socket
 from typing import Final
 
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     MAX_CONNECTIONS_PER_IP_OVERRIDES,
     limits_by_host,
 )

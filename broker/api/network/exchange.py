@@ -18,7 +18,7 @@ from broker.common import resolved
 from broker.common.direct_future import DirectFuture
 from broker.common.measures import Durations
 from ottla.core.errors import InvariantError
-from ottla.core.logs import request_fields
+from ottla.core.system.logs import request_fields
 
 if TYPE_CHECKING:
     from broker.api.handlers.fetch_reader import Reader

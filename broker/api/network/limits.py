@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from broker.api.network.proxy_protocol import ProxySettings
-from ottla.core.broker_configs import (
+from ottla.core.configs.broker_configs import (
     MAX_CONNECTIONS,
     MAX_CONNECTIONS_PER_IP,
     MAX_CONNECTIONS_PER_IP_OVERRIDES,

@@ -40,7 +40,7 @@ from broker.common.listening import bind_fault
 from controller.tasks import start_in
 from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.slicing import for_each
 from storage.runtime.memory import REPORTED_MS, Use, budget
 

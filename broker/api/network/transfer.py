@@ -33,7 +33,7 @@ from functools import partial
 from typing import Final, Protocol, TypeAlias, cast, runtime_checkable
 from weakref import WeakValueDictionary
 
-from ottla.core.operating_system import HAS_SENDFILE, SEND_MORE, send_file
+from ottla.core.system.operating_system import HAS_SENDFILE, SEND_MORE, send_file
 from storage.runtime.memory import budget
 from storage.segments.checking import CheckedSlice, SliceCheck, needs_check
 from storage.segments.slices import LogSlice

@@ -12,7 +12,7 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.decisions.quota_commands import CONNECTION_RATE
 from controller.metadata.state import QuotaEntity
 from ottla.core.clock import Clock
-from ottla.core.quota_types import IP
+from ottla.core.security.quota_types import IP
 
 ADDRESSES_MAX: Final = 10_000
 """How many addresses are measured. The one that connected longest ago is forgotten first."""

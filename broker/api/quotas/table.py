@@ -21,7 +21,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from controller.metadata.state import QuotaEntity
-from ottla.core.quota_types import CLIENT_ID, USER
+from ottla.core.security.quota_types import CLIENT_ID, USER
 
 RESOLVED_MAX: Final = 10_000
 """How many look-ups are cached. When the cache is full, it is emptied."""

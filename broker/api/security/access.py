@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from ottla.core.acls import CLUSTER_NAME as CLUSTER_NAME
-from ottla.core.acls import Operation as Operation
-from ottla.core.acls import ResourceType as ResourceType
+from ottla.core.security.acls import CLUSTER_NAME as CLUSTER_NAME
+from ottla.core.security.acls import Operation as Operation
+from ottla.core.security.acls import ResourceType as ResourceType
 
 
 @dataclass(frozen=True, slots=True)

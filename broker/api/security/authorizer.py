@@ -5,9 +5,9 @@ a request does not name: a list of all topics shows only those that the client m
 broker without access control has `AllowAll`, and then nobody asks for a request.
 
 `AclAuthorizer` decides by the access control entries of the cluster. The rules are in
-ottla/core/authorization.py. A client's groups are those that its token names, and those that the
-cluster assigns to its principal. The authorizer remembers its decisions until an entry or an
-assignment changes. Connections with the same principal, address and token's groups share them.
+ottla/core/security/authorization.py. A client's groups are those that its token names, and those
+that the cluster assigns to its principal. The authorizer remembers its decisions until an entry or
+an assignment changes. Connections with the same principal, address and token's groups share them.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from broker.common.long_lived import LongLived
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.staging import RECORDS_PER_STEP
 from controller.metadata.state import AclAdded, AclRemoved
-from ottla.core.acls import SUPPORTED_OPERATIONS
-from ottla.core.authorization import AccessRules, ClientRules, Decision, Rule
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import SUPPORTED_OPERATIONS
+from ottla.core.security.authorization import AccessRules, ClientRules, Decision, Rule
 from ottla.core.slicing import Steps
 from storage.runtime.memory import budget
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
-from ottla.core.accounts import CutOffEffect
+from ottla.core.security.accounts import CutOffEffect
 
 REMEMBERED_MAX: Final = 100
 SIMILAR_MAX: Final = 5

@@ -13,7 +13,7 @@ from broker.api.security.sasl.exchange import CannotCheck
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from controller.metadata.state import DelegationToken
 from ottla.core.clock import Clock
-from ottla.core.scram import ScramCredential, ScramMechanism, new_salt
+from ottla.core.security.scram import ScramCredential, ScramMechanism, new_salt
 
 ITERATIONS: Final = 4096
 """The fewest that clients accept. More would not help: nobody can guess an HMAC."""

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     import asyncio
 
     from broker.api.security.sasl.authentication import Authentication
-    from ottla.core.authorization import ClientRules
+    from ottla.core.security.authorization import ClientRules
 
 ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of a client that did not authenticate."""

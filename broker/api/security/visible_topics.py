@@ -16,7 +16,7 @@ DESCRIBABLE: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC)
 _ACCESS: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.ALTER)
 """A user with Alter on the cluster can grant any right, and must see its own restores."""
 _LIST: Final = re.compile(r"((topic|partition)s? \()([^()]*)")
-"""As `ottla.core.problems.named` writes it. It may name topics that only the archive has."""
+"""As `ottla.core.health.problems.named` writes it. It may name topics that only the archive has."""
 _NAME: Final = re.compile(r"[\w.-]+")
 _PARTITION: Final = re.compile(r"(?<![\w.-])[\w.-]+(?=-\d+\b)")
 

@@ -15,14 +15,14 @@ from dataclasses import dataclass
 import crc32c
 
 from controller.decisions.expressions import ClientMatch
-from ottla.core.client_metrics_configs import (
+from ottla.core.configs.client_metrics_configs import (
     ALL_METRICS,
     INTERVAL_MS,
     INTERVAL_MS_DEFAULT,
     MATCH,
     METRICS,
 )
-from ottla.core.config_spec import split_list
+from ottla.core.configs.config_spec import split_list
 from ottla.core.identifiers import Uuid
 
 logger = logging.getLogger(__name__)
@@ -77,7 +77,7 @@ class Subscriptions:
         return not any(one.prefixes for one in self._subscriptions)
 
     def wanted(self, client: Mapping[str, str]) -> Wanted:
-        """What a client should send, by its selectors (ottla/core/client_metrics_configs.py)."""
+        """What a client should send, by selectors (`ottla.core.configs.client_metrics_configs`)."""
         found = [one for one in self._subscriptions if one.match.holds(client)]
         prefixes = frozenset[str]().union(*(one.prefixes for one in found))
         return Wanted(

@@ -39,7 +39,7 @@ from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import named
+from ottla.core.health.problems import named
 from ottla.core.slicing import Work, paced
 from storage.archive import layout
 from storage.archive.manifests import read_message, write_message

@@ -14,7 +14,7 @@ from broker.generated.archiving_pb2 import Range, RangeResult
 from controller.metadata.rules import rules_of
 from controller.metadata.state import TOPIC, ClusterState, TopicMetadata
 from ottla.core.clock import Clock, expiry_timestamp_ms, node_timestamp_ms
-from ottla.core.problems import named
+from ottla.core.health.problems import named
 from ottla.core.slicing import Work, paced
 from storage.archive.manifests import read_location, read_message, read_page
 from storage.archive.packing import batches_below

@@ -21,9 +21,9 @@ from broker.archive.uploads import planning
 from broker.archive.view import ArchiveView
 from controller.metadata.rules import level_fault, rules_of
 from ottla.core.clock import Clock
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import named
+from ottla.core.health.problems import named
 from storage.archive.manifests import cluster_ids, latest_manifest, read_message
 from storage.archive.points import Inventory
 from storage.archive.store import ArchiveError, DamagedObject

@@ -15,9 +15,9 @@ from broker.archive.membership import list_pins
 from broker.archive.points import expiry
 from broker.common.settings.archive import ArchiveSettings
 from controller.metadata.state import ClusterState
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.units import time_text
+from ottla.core.text.units import time_text
 from storage.archive import layout
 from storage.archive.manifests import cluster_ids, highest_head, latest_manifest
 from storage.archive.store import Store

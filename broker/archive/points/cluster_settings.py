@@ -33,13 +33,13 @@ from controller.metadata.state import (
     Record,
     ScramCredentialChanged,
 )
-from ottla.core.acls import CLUSTER_NAME, Acl, Operation, ResourceType
-from ottla.core.authorization import AccessRules
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.acls import CLUSTER_NAME, Acl, Operation, ResourceType
+from ottla.core.security.authorization import AccessRules
+from ottla.core.security.scram import ScramMechanism
 from ottla.core.slicing import paced, paced_sorted
-from ottla.core.topic_configs import topic_defaults
 from storage.archive.manifests import read_location
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from broker.archive.notes import Notes
-from ottla.core.config_spec import split_list
-from ottla.core.topic_configs import (
+from ottla.core.configs.config_spec import split_list
+from ottla.core.configs.topic_configs import (
     TOPIC_CONFIGS,
     TOPIC_SETTINGS,
     OnRestore,

@@ -36,7 +36,7 @@ from broker.archive.uploads.continuity import first_difference
 from broker.replication.state.partition_machine import Role
 from ottla.core.backoff import Backoff
 from ottla.core.errors import DecodeError, ProtocolError
-from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.health.problems import Problem, ProblemKind, named
 from storage.archive.store import ArchiveError, DamagedObject
 from storage.config import NEVER
 from storage.directories.directory import StopState

@@ -11,7 +11,7 @@ from typing import Final
 
 from broker.control.client import ControllerClient
 from controller.metadata.state import TOPIC, ClusterState, TopicMetadata
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 
 TIMEOUT_MS: Final = 15_000

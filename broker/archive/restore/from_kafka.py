@@ -9,10 +9,10 @@ from typing import Final
 
 from broker.archive.points import cluster_settings
 from controller.metadata import state
-from ottla.core.broker_configs import broker_configs_fault
-from ottla.core.client_metrics_configs import client_metrics_configs_fault
-from ottla.core.group_configs import group_configs_fault
-from ottla.core.quota_types import QUOTA_TYPES
+from ottla.core.configs.broker_configs import broker_configs_fault
+from ottla.core.configs.client_metrics_configs import client_metrics_configs_fault
+from ottla.core.configs.group_configs import group_configs_fault
+from ottla.core.security.quota_types import QUOTA_TYPES
 from storage.archive.kafka import metadata as kafka
 from storage.archive.kafka.converting import Conversion, write_restore_point
 from storage.archive.store import Store

@@ -22,7 +22,7 @@ from controller.metadata.rules import rules_of
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.health.problems import Problem, ProblemKind, named
 from storage.archive.manifests import cluster_ids, latest_manifest
 from storage.archive.store import ArchiveError, Store
 from storage.generated.archive_pb2 import Manifest

@@ -9,13 +9,13 @@ from broker.archive.notes import Notes
 from broker.archive.points.topic_defaults import BUILT_IN, kept_settings
 from broker.control.requests import RestoredTopic
 from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS
-from ottla.core.identifiers import Uuid
-from ottla.core.topic_configs import (
+from ottla.core.configs.topic_configs import (
     FOLLOWER_THROTTLED_REPLICAS,
     LEADER_THROTTLED_REPLICAS,
     REMOTE_STORAGE_ENABLE,
     is_tiered,
 )
+from ottla.core.identifiers import Uuid
 from storage.generated.archive_pb2 import Topic
 
 LEADER_EPOCH_MARGIN: Final = 1_000

@@ -55,15 +55,15 @@ from controller.metadata.state import (
     Restore,
     TopicMetadata,
 )
-from ottla.core.acls import Acl
-from ottla.core.authorization import AccessRules
 from ottla.core.backup import PlannedTopic, RestorePlan, RestoreRequest, TopicProgress
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
+from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import NAMES_MAX, Problem
 from ottla.core.identifiers import Uuid, random_uuid, topic_name_fault
-from ottla.core.problems import NAMES_MAX, Problem
+from ottla.core.security.acls import Acl
+from ottla.core.security.authorization import AccessRules
 from ottla.core.slicing import Work, paced
-from ottla.core.topic_configs import topic_defaults
 from storage.archive.manifests import read_location
 from storage.archive.store import ArchiveError, MissingObject
 from storage.generated.archive_pb2 import Topic

@@ -22,8 +22,8 @@ from controller.metadata.state import Restore, TopicMetadata
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import Problem, ProblemKind, named
 from ottla.record.build import build_batch
 from storage.archive.manifests import read_location, read_message, read_page
 from storage.archive.seeding import Seed

@@ -23,7 +23,7 @@ from typing import Final
 
 from controller.channels import KEEPALIVE_MS, PING_MS_MAX
 from controller.timeouts import UsualDelay
-from ottla.core.operating_system import detect_dead_peer
+from ottla.core.system.operating_system import detect_dead_peer
 
 TICK_MS: Final = 250
 _UNACKNOWLEDGED_SECONDS_MAX: Final = 20

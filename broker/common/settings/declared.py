@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Any, Final, TypeGuard, get_origin, get_type_hints
 
-from ottla.core.broker_configs import CLUSTER_WIDE_ONLY, TOPIC_DEFAULTS
-from ottla.core.config_spec import ConfigType
-from ottla.core.topic_configs import TOPIC_CONFIGS
+from ottla.core.configs.broker_configs import CLUSTER_WIDE_ONLY, TOPIC_DEFAULTS
+from ottla.core.configs.config_spec import ConfigType
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from storage.setting_fields import (
     ANY_ROLE,
     BROKER_ROLE,

@@ -8,7 +8,7 @@ from typing import Final
 
 from broker.common.settings.listener_names import spec_of
 from broker.common.settings.toml_text import is_toml
-from ottla.core.properties import parse_properties
+from ottla.core.text.properties import parse_properties
 from storage.setting_fields import SettingSpec
 
 _NODES: Final = (

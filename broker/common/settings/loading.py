@@ -26,12 +26,12 @@ from broker.common.settings.declared import (
 )
 from broker.common.settings.kafka import missing_effect
 from broker.common.settings.listener_names import OwnSetting
-from ottla.core.broker_configs import TOPIC_DEFAULTS
-from ottla.core.config_spec import ConfigType
+from ottla.core.configs.broker_configs import TOPIC_DEFAULTS
+from ottla.core.configs.config_spec import ConfigType
 from ottla.core.errors import ConfigError
-from ottla.core.redaction import HIDDEN, without_secrets
-from ottla.core.similar_names import did_you_mean
-from ottla.core.units import parse_duration_ms, setting_value
+from ottla.core.text.redaction import HIDDEN, without_secrets
+from ottla.core.text.similar_names import did_you_mean
+from ottla.core.text.units import parse_duration_ms, setting_value
 from storage.setting_fields import (
     GIVEN_FIELD,
     LISTENER_VALUES_FIELD,

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from ottla.core.errors import ConfigError
-from ottla.core.toml_files import parse_toml
+from ottla.core.text.toml_files import parse_toml
 
 _TYPOGRAPHIC: Final = re.compile("[\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb\u00a0\u202f]")
 

@@ -45,10 +45,10 @@ from broker.coordinators.runtime.shard import ShardLimits
 from broker.coordinators.runtime.topic_settings import MetadataSource, record_bytes_max
 from broker.replication.interfaces import LeadershipChange, TransactionMarker
 from controller.metadata.state import GROUP, PartitionMetadata, TopicMetadata
-from ottla.core.broker_configs import ASSIGNMENT_INTERVALS
 from ottla.core.clock import Clock
-from ottla.core.deleted_topics import is_deleted_name
+from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVALS
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.deleted_topics import is_deleted_name
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.core.slicing import paced
 from storage.runtime.memory import budget

@@ -12,8 +12,8 @@ from broker.coordinators.groups.requests import CommitRequest, FetchedOffset, Fe
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.groups.stored import TEXT_BYTES_MAX, CommittedOffset, OffsetRecord, Record
 from broker.coordinators.runtime.machine import Turn
-from ottla.core.deleted_topics import is_deleted_name
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.deleted_topics import is_deleted_name
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.core.slicing import paced, pause
 

@@ -1,4 +1,4 @@
-"""The lag of the groups that a broker coordinates, by the rule in ottla/core/lag.py."""
+"""The lag of the groups that a broker coordinates, by the rule in ottla/core/health/lag.py."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from broker.replication.manager import ReplicaManager
 from broker.replication.partition import Partition
 from broker.replication.remote_ends import Bounds, RemoteEnds
 from broker.replication.state.partition_machine import Role
+from ottla.core.health.lag import lag_of
 from ottla.core.identifiers import NIL_UUID
-from ottla.core.lag import lag_of
 
 
 def group_positions(

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from broker.coordinators.groups.streams_settings import StreamsSettings
-from ottla.core.broker_configs import ASSIGNMENT_INTERVALS
-from ottla.core.config_spec import INT_MAX
-from ottla.core.group_configs import (
+from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVALS
+from ottla.core.configs.config_spec import INT_MAX
+from ottla.core.configs.group_configs import (
     ASSIGNMENT_INTERVAL_MS,
     HEARTBEAT_INTERVAL_MS,
     SESSION_TIMEOUT_MS,
@@ -236,7 +236,7 @@ class GroupSettings(StreamsSettings):
     what __consumer_offsets accepts (runtime/topic_settings.py)."""
 
     def of_group(self, configs: Mapping[str, str]) -> GroupSettings:
-        """Return the settings of one group, with its own values (ottla/core/group_configs.py)."""
+        """Return a group's settings, with its own values (ottla/core/configs/group_configs.py)."""
         if not configs:
             return self
         session_ms = int(configs.get(SESSION_TIMEOUT_MS, self.consumer_session_timeout_ms))

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from ottla.core import group_configs
-from ottla.core.broker_configs import ASSIGNMENT_INTERVALS
-from ottla.core.config_spec import INT_MAX, split_list
+from ottla.core.configs import group_configs
+from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVALS
+from ottla.core.configs.config_spec import INT_MAX, split_list
 from storage.setting_fields import run_time_setting, setting
 
 

@@ -29,7 +29,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
 from controller.metadata.state import SHARE_STATE_TOPIC, TOPIC, ClusterState
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ProtocolError
 
 logger = logging.getLogger(__name__)

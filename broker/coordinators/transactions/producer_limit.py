@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.slicing import for_each
 from ottla.record.batch import read_header
 from storage.producers.state import Producer, ProducerState

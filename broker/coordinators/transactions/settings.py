@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ottla.core.broker_configs import TRANSACTION_PARTITION_VERIFICATION
-from ottla.core.config_spec import INT_MAX
+from ottla.core.configs.broker_configs import TRANSACTION_PARTITION_VERIFICATION
+from ottla.core.configs.config_spec import INT_MAX
 from storage.setting_fields import given_names, run_time_setting, setting
 
 

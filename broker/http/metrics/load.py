@@ -8,7 +8,7 @@ from prometheus_client.core import GaugeMetricFamily
 
 from broker.api.security.session import ANONYMOUS
 from broker.http.metrics.families import Family, with_series
-from ottla.core.load import BrokerLoad
+from ottla.core.health.load import BrokerLoad
 
 
 def load_families(load: BrokerLoad, *, has_token: bool, is_open: bool) -> Iterator[Family]:

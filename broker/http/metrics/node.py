@@ -20,8 +20,8 @@ from broker.common.measures import LoopLag
 from broker.http.metrics.families import Family, with_durations, with_series
 from broker.http.readiness import Readiness
 from ottla import __version__
-from ottla.core.operating_system import PROCESS_FOLDER
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
+from ottla.core.system.operating_system import PROCESS_FOLDER
 from storage.runtime.memory import UNLIMITED, budget
 
 

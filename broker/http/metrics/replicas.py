@@ -23,7 +23,7 @@ from broker.replication.state.partition_machine import Role
 from broker.replication.traffic import TopicTraffic
 from controller.metadata.state import ClusterState
 from ottla.core.clock import Clock
-from ottla.core.lag import lag_of
+from ottla.core.health.lag import lag_of
 from storage.log.log import Log
 
 ENTRIES_PER_PAUSE = 100

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from controller.quorum.raft_log import RaftMetadataLog
     from controller.service import ControllerService
     from ottla.core.clock import Clock
-    from ottla.core.load import BrokerLoad
+    from ottla.core.health.load import BrokerLoad
     from storage.manager.manager import LogManager
     from storage.runtime.work_counts import WorkCounts
 

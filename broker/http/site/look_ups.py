@@ -9,7 +9,7 @@ from typing import Any, Final
 from urllib.parse import unquote
 
 from broker.http.routes import REGISTRY_JSON
-from ottla.core.acls import Operation
+from ottla.core.security.acls import Operation
 from ottla.schemas.state import RegistryState, Version, references_of, scopes_of
 
 PLAIN_CHARACTERS_MAX: Final = 100_000

@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Raw, Struct, field
 
 from broker.http.site.samples import Sample
-from ottla.core.acls import Operation, ResourceType
+from ottla.core.security.acls import Operation, ResourceType
 
 T = TypeVar("T")
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError, sentence
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-from ottla.core.positions import UnknownPartitionError
+from ottla.core.text.positions import UnknownPartitionError
 
 PROBLEM_JSON: Final = "application/problem+json"
 DETAIL_CHARACTERS_MAX: Final = 1_000

@@ -17,7 +17,7 @@ from broker.http.site import messages
 from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Respond, frame_of
 from broker.http.site.problems import Problem
 from ottla import __version__
-from ottla.core.child_process import python_command
+from ottla.core.system.child_process import python_command
 
 logger = logging.getLogger(__name__)
 

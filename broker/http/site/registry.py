@@ -14,7 +14,7 @@ from broker.http.site.messages import Reply, Request, Respond
 from broker.http.site.problems import EXPECTED, Problem
 from broker.http.site.process import WebProcess
 from ottla import __version__
-from ottla.core.acls import Operation, ResourceType
+from ottla.core.security.acls import Operation, ResourceType
 
 KEPT_BYTES_MAX: Final = 8 * 1024 * 1024
 ENTRY_BYTES: Final = 1_000

@@ -29,7 +29,7 @@ from controller.metadata.state import BrokerRegistration, TopicMetadata
 from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import Work, for_each, paced, pause, run_coroutine
-from ottla.core.units import time_text
+from ottla.core.text.units import time_text
 from ottla.tools.local.doctor import AddressFacts, ClusterFacts, Finding, PartitionFacts, diagnose
 
 AUDIT_TAIL_BYTES: Final = 512 * 1024

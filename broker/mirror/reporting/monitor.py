@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, Final
 from broker.mirror import status
 from broker.mirror.definition import described
 from ottla.core.backup import from_json
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem, named
 from ottla.core.mirror import Action, LinkStatus, Selection, TopicStatus
-from ottla.core.problems import Problem, named
 from ottla.core.slicing import paced, run_coroutine
 
 if TYPE_CHECKING:

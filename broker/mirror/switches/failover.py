@@ -29,8 +29,8 @@ from broker.mirror.syncing.topics import local_defaults
 from controller.metadata.mirror_state import MirroredTopic, MirrorState
 from controller.metadata.state import TOPIC
 from ottla.client.leaders import TopicPartition
+from ottla.core.health.problems import named
 from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
-from ottla.core.problems import named
 from ottla.core.slicing import paced
 from storage.config import LogConfig
 

@@ -23,9 +23,9 @@ from ottla.client.cluster import Cluster
 from ottla.client.leaders import TopicPartition
 from ottla.client.log_ends import bounds_of
 from ottla.core.errors import ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.mirror import Action, Selection
 from ottla.core.mirror_switch import LinkPromotion, PromotedTopic
-from ottla.core.problems import Problem, ProblemKind, named
 from ottla.core.slicing import Work
 
 if TYPE_CHECKING:

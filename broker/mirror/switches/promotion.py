@@ -42,9 +42,9 @@ from broker.mirror.syncing.topics import is_recreated, is_selected
 from controller.metadata.mirror_state import MirroredTopic, MirrorState
 from ottla.client.errors import sentence
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import named
 from ottla.core.mirror import SourceClient
 from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
-from ottla.core.problems import named
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

@@ -36,6 +36,7 @@ from ottla.client.model import IsolationLevel, OffsetSpec, TopicDescription
 from ottla.client.offsets import list_offsets
 from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ErrorCode
+from ottla.core.health.problems import named
 from ottla.core.mirror import LinkRequest
 from ottla.core.mirror_switch import (
     DivergedTopic,
@@ -44,7 +45,6 @@ from ottla.core.mirror_switch import (
     ReverseReport,
     ReverseRequest,
 )
-from ottla.core.problems import named
 from storage.config import LogConfig
 
 if TYPE_CHECKING:

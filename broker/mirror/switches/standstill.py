@@ -15,9 +15,9 @@ from broker.mirror.syncing.source_groups import SourceGroups, read_groups
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.leaders import TopicPartition
 from ottla.client.model import IsolationLevel
+from ottla.core.health.problems import named
 from ottla.core.mirror import SourceClient
-from ottla.core.problems import named
-from ottla.core.units import time_text
+from ottla.core.text.units import time_text
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from controller.metadata.state import ClusterState
 from ottla.core.backup import as_json, from_json
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.mirror_switch import PromotedTopic

@@ -33,6 +33,7 @@ from broker.mirror.syncing.rights import denied_to_all
 from controller.metadata.mirror_state import MirrorState
 from ottla.core.backup import from_json
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import named
 from ottla.core.mirror import Action, Selection
 from ottla.core.mirror_switch import (
     LinkPromotion,
@@ -41,7 +42,6 @@ from ottla.core.mirror_switch import (
     SwitchReport,
     SwitchRequest,
 )
-from ottla.core.problems import named
 from ottla.core.slicing import Work, run_coroutine
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from controller.metadata.mirror_state import MirroredTopic
 from ottla.client.leaders import TopicPartition
 from ottla.core.backup import from_json
 from ottla.core.errors import ProtocolError
+from ottla.core.health.problems import named
 from ottla.core.mirror_switch import OpenTransaction
-from ottla.core.problems import named
 from ottla.core.slicing import for_each
 from storage.producers.state import DERIVED_ID_MIN, MIRRORED_ID_MIN
 

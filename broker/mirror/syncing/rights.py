@@ -32,7 +32,8 @@ from ottla.client.acls import describe_acls
 from ottla.client.cluster import Cluster
 from ottla.client.errors import UnsupportedApiError
 from ottla.client.users import describe_users
-from ottla.core.acls import (
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import (
     GROUP_PREFIX,
     WILDCARD,
     Acl,
@@ -42,8 +43,7 @@ from ottla.core.acls import (
     PatternType,
     ResourceType,
 )
-from ottla.core.authorization import EVERYONE
-from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.authorization import EVERYONE
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext

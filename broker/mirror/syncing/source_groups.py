@@ -25,8 +25,8 @@ from ottla.client.errors import (
 from ottla.client.leaders import TopicPartition
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.client.offsets import list_offsets
-from ottla.core.acls import AclFilter, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import AclFilter, ResourceType
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_share_group_offsets_request import (
     DescribeShareGroupOffsetsRequest,

@@ -21,12 +21,7 @@ from ottla.client.cluster import Cluster
 from ottla.client.configs import ResourceKind
 from ottla.client.errors import protocol_error, sentence
 from ottla.client.model import TopicDescription
-from ottla.core.acls import Operation
-from ottla.core.archive_names import RETENTION_SUSPENDED
-from ottla.core.errors import ErrorCode
-from ottla.core.identifiers import NIL_UUID
-from ottla.core.slicing import paced
-from ottla.core.topic_configs import (
+from ottla.core.configs.topic_configs import (
     TOPIC_CONFIGS,
     TOPIC_SETTINGS,
     OnMirror,
@@ -35,6 +30,11 @@ from ottla.core.topic_configs import (
     topic_config_fault,
     topic_defaults,
 )
+from ottla.core.errors import ErrorCode
+from ottla.core.extensions.archive_names import RETENTION_SUSPENDED
+from ottla.core.identifiers import NIL_UUID
+from ottla.core.security.acls import Operation
+from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,

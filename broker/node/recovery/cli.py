@@ -226,7 +226,7 @@ def _nodes(config: Sequence[str] | None, data: Path | None) -> tuple[Nodes, bool
 
 def _read_inventories(files: Sequence[str]) -> list[Inventory]:
     from broker.node.recovery.inventory import parse_lines
-    from ottla.core.text_files import read_text_file
+    from ottla.core.text.text_files import read_text_file
 
     found = []
     for file in files:

@@ -18,7 +18,7 @@ from ottla.cli.folder import existing_cluster
 from ottla.cli.output import note
 from ottla.client.cluster_settings import read_secret
 from ottla.core.errors import ConfigError
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 from ottla.tools.local.plan import ADMINISTRATOR, to_toml
 from ottla.tools.local.secure_files import PASSWORD_FILE
 from storage.vfs import OsVfs

@@ -31,7 +31,7 @@ from broker.node.recovery.returning_logs import return_logs_once
 from broker.node.roles.parts import STOPS, NodeParts, RunningBroker
 from broker.server.broker import Broker, compactor
 from broker.server.settings import NodeSettings
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from storage.manager.manager import LogDirectory, LogManager
 from storage.runtime.work_counts import WorkCounts
 from storage.scrubbing.scrubber import Scrubber

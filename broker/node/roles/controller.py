@@ -29,8 +29,8 @@ from controller.quorum.raft_log import RaftMetadataLog
 from controller.service import ControllerService
 from controller.state_machine import Crossing, MetadataStateMachine
 from ottla.core.errors import ConfigError
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import uuid_text
-from ottla.core.problems import Problem, ProblemKind
 
 logger = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from ottla.core.clock import Clock
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from storage.scrubbing.limits import RATE_MIN
 from storage.scrubbing.state import ScrubState, load_state
 from storage.vfs import Vfs, replace_file

@@ -24,11 +24,11 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import scram_credential_from_message, scram_credential_message
 from controller.metadata.mirror_state import MirrorState
 from controller.metadata.state import TOPIC
-from ottla.core.acls import AclFilter
-from ottla.core.config_changes import ConfigChange, ConfigOperation
-from ottla.core.deleted_topics import deleted_name
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.topic_configs import DELETION_PROTECTION
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.topic_configs import DELETION_PROTECTION
+from ottla.core.extensions.deleted_topics import deleted_name
+from ottla.core.security.acls import AclFilter
 
 
 def read_users(node: ControlledNode) -> list[str]:

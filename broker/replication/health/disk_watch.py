@@ -20,7 +20,7 @@ from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.replica import Replica
 from broker.replication.state.disk_delay import NO_DELAY, SAMPLE_MS, DelayHistory, DiskDelay
 from controller.metadata.rules import rules_of
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.slicing import for_each
 
 if TYPE_CHECKING:

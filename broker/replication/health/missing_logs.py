@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey
 from controller.metadata.state import TopicMetadata
-from ottla.core.problems import Problem, ProblemKind, named
+from ottla.core.health.problems import Problem, ProblemKind, named
 
 if TYPE_CHECKING:
     from storage.manager.unused_folders import UnusedFolders

@@ -38,7 +38,7 @@ from broker.replication.replica import Replica
 from broker.replication.settings import ReplicationSettings
 from controller.metadata.rules import rules_of
 from ottla.core.addresses import Address
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.slicing import for_each
 
 logger = logging.getLogger(__name__)

@@ -14,7 +14,7 @@ from broker.replication.logs.log_state import LogState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.replica import Replica
 from broker.replication.state.partition_machine import Role
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 
 if TYPE_CHECKING:
     from broker.replication.logs.replica_logs import PartitionKey

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Protocol
 
-from ottla.core.operating_system import read_ahead
+from ottla.core.system.operating_system import read_ahead
 from storage.vfs import is_cached
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from broker.control.requests import ReplicaState
 from broker.replication.logs.log_state import Action, LogState, decide_action, state_after
 from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.core.errors import ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.identifiers import Uuid
-from ottla.core.problems import Problem, ProblemKind, named
 from storage.config import LogConfig
 from storage.errors import DiskFull, LogDamaged, NoFolder, OutOfDescriptors
 from storage.manifest.standing import Standing

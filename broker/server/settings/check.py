@@ -18,9 +18,9 @@ from broker.server.settings.addresses import check_addresses
 from broker.server.settings.effect import without_effect
 from broker.server.settings.exposure import exposure_of
 from broker.server.settings.folders import check_archive, check_folders
+from ottla.core.configs.topic_configs import topic_configs_fault
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import uuid_from_text
-from ottla.core.topic_configs import topic_configs_fault
 from storage.setting_fields import LISTENER_PREFIX
 
 

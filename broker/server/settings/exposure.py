@@ -14,7 +14,7 @@ from broker.common.addresses import is_loopback
 from broker.common.settings.node import WebSettings
 from broker.server.settings import NodeSettings
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-from ottla.core.registry_address import LOGIN, URLS
+from ottla.core.extensions.registry_address import LOGIN, URLS
 
 
 @dataclass(frozen=True, slots=True)

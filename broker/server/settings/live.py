@@ -9,7 +9,7 @@ from broker.common.settings.loading import with_texts
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.server.settings import NodeSettings
 from controller.metadata.state import ALL_BROKERS, BROKER
-from ottla.core.broker_configs import DYNAMIC_BROKER_CONFIGS, TOPIC_DEFAULTS
+from ottla.core.configs.broker_configs import DYNAMIC_BROKER_CONFIGS, TOPIC_DEFAULTS
 from ottla.core.errors import ConfigError
 
 logger = logging.getLogger(__name__)
@@ -21,8 +21,8 @@ class LiveSettings:
     """The settings of a node as they hold now: its own file, under what was set at run time.
 
     What the cluster's metadata says for this broker, or for all, goes before the file
-    (ottla/core/broker_configs.py). The defaults of topics are taken from the metadata where they
-    are used, since they need all topics looked at again.
+    (ottla/core/configs/broker_configs.py). The defaults of topics are taken from the metadata where
+    they are used, since they need all topics looked at again.
 
     `base` is what the file and the environment say."""
 

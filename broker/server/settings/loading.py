@@ -13,9 +13,9 @@ from broker.common.settings.declared import declared, text_of, values
 from broker.common.settings.kafka import is_kafka_file, unknown_names
 from broker.common.settings.loading import Loaded, load, remarks
 from broker.server.settings import NodeSettings
-from ottla.core.characters import invisible_warning
 from ottla.core.errors import ConfigError
-from ottla.core.text_files import read_text_file
+from ottla.core.text.characters import invisible_warning
+from ottla.core.text.text_files import read_text_file
 
 _OF_PATHS: Final = re.compile(r".*\.(dirs?|files?|location)|ottla\.archive\.url")
 

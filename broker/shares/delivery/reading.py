@@ -13,8 +13,8 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from broker.shares.delivery.machine import Acquired, Offer
+from ottla.core.configs.group_configs import reset_duration_ms
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from ottla.core.group_configs import reset_duration_ms
 from ottla.record.batch import CONTROL_BIT, TRANSACTIONAL_BIT
 from storage.errors import DamagedBatch
 from storage.segments.checking import CheckedSlice, SliceCheck, needs_check

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from broker.shares.delivery.settings import ShareSettings
-from ottla.core import group_configs as names
+from ottla.core.configs import group_configs as names
 
 
 @dataclass(frozen=True, slots=True)

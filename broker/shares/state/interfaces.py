@@ -17,7 +17,7 @@ from enum import Enum, IntEnum
 from functools import lru_cache
 from typing import NamedTuple, Protocol
 
-from ottla.core.config_spec import parse_int, shown
+from ottla.core.configs.config_spec import parse_int, shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.hashing import coordinator_partition
 from ottla.core.identifiers import Uuid, uuid_from_text, uuid_text

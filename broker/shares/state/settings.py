@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ottla.core.config_spec import INT_MAX
+from ottla.core.configs.config_spec import INT_MAX
 from storage.setting_fields import given_names, setting
 
 

@@ -14,7 +14,7 @@ from broker.web.api.operation import EVENTS, Call, Operation
 from broker.web.records.reading import Reader, decoder_for
 from ottla.client.fetcher import ConsumerRecord
 from ottla.client.model import ISOLATION_LEVELS
-from ottla.core.positions import cursor_text, parse_partitions
+from ottla.core.text.positions import cursor_text, parse_partitions
 from ottla.record.json_format import bytes_field
 from ottla.tools.search import Decoder, Filter, Shown
 from ottla.tools.search.json_text import PARSED_BYTES_MAX, is_json

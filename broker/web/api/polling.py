@@ -27,10 +27,10 @@ from broker.web.user_request import UserRequest
 from ottla.client.coordinator import GroupCoordinatorLink
 from ottla.client.groups import read_committed_offsets
 from ottla.client.model import ISOLATION_LEVELS
-from ottla.core import positions
-from ottla.core.acls import Operation as Right
-from ottla.core.acls import ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import Operation as Right
+from ottla.core.security.acls import ResourceType
+from ottla.core.text import positions
 
 _UNASSIGNED_SECONDS: Final = 1.0
 """The longest wait of a member without partitions, so that it soon asks again."""

@@ -11,8 +11,8 @@ from broker.http.site.messages import DescribeAccess
 from broker.http.site.problems import Problem
 from broker.web.console.page import Page, PageRequest, Redirect, View, link
 from ottla.client.quotas import QuotaEntity
-from ottla.core import acl_words
-from ottla.core.acls import (
+from ottla.core.security import acl_words
+from ottla.core.security.acls import (
     WILDCARD,
     Acl,
     AclFilter,
@@ -20,7 +20,7 @@ from ottla.core.acls import (
     Operation,
     ResourceType,
 )
-from ottla.core.authorization import host_fault
+from ottla.core.security.authorization import host_fault
 
 _CLUSTER: Final = ResourceType.CLUSTER
 

@@ -11,7 +11,7 @@ from broker.http.site.messages import ReadAuditFile
 from broker.web.console.listing import RECORDS_PER_PAGE, Listing
 from broker.web.console.page import Page, PageRequest, View
 from broker.web.records.json_values import PARSED_BYTES_MAX, parse
-from ottla.core.acls import Operation, ResourceType
+from ottla.core.security.acls import Operation, ResourceType
 
 
 def show(request: PageRequest) -> View:

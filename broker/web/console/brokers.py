@@ -6,8 +6,8 @@ from typing import Final
 
 from broker.http.site.messages import DescribeHealth
 from broker.web.console.page import Page, PageRequest, View
-from ottla.core.acls import Operation, ResourceType
 from ottla.core.reassignment.progress import Copying, copied
+from ottla.core.security.acls import Operation, ResourceType
 
 
 def show_brokers(request: PageRequest) -> View:

@@ -14,7 +14,7 @@ from typing import Final
 from broker.http.site.samples import Sample
 from ottla.client.group_progress import Progress, total_lag
 from ottla.client.leaders import TopicPartition
-from ottla.core.lag import age_text
+from ottla.core.health.lag import age_text
 
 STUCK_SECONDS: Final = 12.0
 """More than two of the intervals at which consumers commit by default."""

@@ -18,8 +18,8 @@ from broker.web.console.overview import plot
 from broker.web.console.page import Page, PageRequest, Redirect, View, link
 from broker.web.groups import GroupView
 from ottla.client.group_progress import CAUSES, total_lag
-from ottla.core.acls import Operation, ResourceType
-from ottla.core.lag import age_text
+from ottla.core.health.lag import age_text
+from ottla.core.security.acls import Operation, ResourceType
 
 MEMBERS_SHOWN_MAX: Final = 200
 _GROUP: Final = ResourceType.GROUP

@@ -14,7 +14,7 @@ from broker.web.console.rows import Rows
 from broker.web.records.reading import Reader, decoder_for
 from ottla.client.fetcher import ConsumerRecord
 from ottla.client.model import IsolationLevel
-from ottla.core.positions import Position, cursor_text, parse_partitions
+from ottla.core.text.positions import Position, cursor_text, parse_partitions
 from ottla.tools.search import Filter, Scan
 
 CONDITIONS: Final = ("key", "text", "path", "equals", "filter")

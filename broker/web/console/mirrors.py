@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from broker.web.console.page import Page, PageRequest, View
-from ottla.core.acls import Operation, ResourceType
+from ottla.core.security.acls import Operation, ResourceType
 
 
 def show(request: PageRequest) -> View:

@@ -11,7 +11,7 @@ from typing import Final
 from broker.http.site.messages import DescribeHealth, DescribeLags
 from broker.http.site.samples import Sample
 from broker.web.console.page import Page, PageRequest, View
-from ottla.core.units import bytes_text
+from ottla.core.text.units import bytes_text
 
 WIDTH: Final = 300
 HEIGHT: Final = 100

@@ -19,7 +19,7 @@ from broker.web.console.page import Page, PageRequest, Redirect, View, link, num
 from broker.web.records.schemas import encode, encoder_for, version_to_produce
 from broker.web.records.writing import NewRecord
 from ottla.client.fetcher import ConsumerRecord
-from ottla.core.acls import Operation, ResourceType
+from ottla.core.security.acls import Operation, ResourceType
 from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.headers import Header
 from ottla.schemas.state import Version

@@ -12,7 +12,7 @@ from broker.web.console.page import Download, Page, PageRequest, View, link
 from broker.web.console.rows import Row
 from broker.web.records.reading import BATCH_BYTES_MAX
 from ottla.client.fetcher import ConsumerRecord
-from ottla.core.positions import cursor_text
+from ottla.core.text.positions import cursor_text
 
 LIVE_RECORDS: Final = 20
 """The newest of the records that have arrived since the page's script last asked."""

@@ -18,7 +18,7 @@ from broker.web.console.page import Page, PageRequest, Redirect, View, link, num
 from broker.web.console.schemas import LINES_MAX
 from broker.web.records.schemas import find_version, require_all
 from broker.web.registry.settings import config_of
-from ottla.core.acls import Operation, ResourceType
+from ottla.core.security.acls import Operation, ResourceType
 from ottla.schemas.readable import KIND_NAMES, readable
 from ottla.schemas.state import references_of
 

@@ -13,8 +13,8 @@ from markupsafe import Markup, escape
 
 from broker.web.console.page import link
 from ottla import __version__
-from ottla.core.acls import Operation, ResourceType
-from ottla.core.units import bytes_text, setting_text, time_text
+from ottla.core.security.acls import Operation, ResourceType
+from ottla.core.text.units import bytes_text, setting_text, time_text
 
 TEMPLATES: Final = Path(__file__).parent / "templates"
 CELL_CHARACTERS_MAX: Final = 2_048

@@ -13,7 +13,7 @@ from broker.web.console.differences import Line, differences
 from broker.web.console.page import Download, Page, PageRequest, View, number
 from broker.web.records.schemas import find_version, require_all
 from broker.web.registry.settings import config_of
-from ottla.core.acls import Operation, ResourceType
+from ottla.core.security.acls import Operation, ResourceType
 from ottla.schemas.readable import KIND_NAMES, readable
 from ottla.schemas.state import RegistryState, Version
 

@@ -8,8 +8,8 @@ from typing import Final
 from broker.http.site.problems import Problem
 from broker.web import topics
 from broker.web.console.page import Page, PageRequest, Redirect, View
-from ottla.core.acls import Operation, ResourceType
-from ottla.core.units import setting_text, setting_value
+from ottla.core.security.acls import Operation, ResourceType
+from ottla.core.text.units import setting_text, setting_value
 
 AT_CREATION: Final = ("cleanup.policy", "retention.ms", "retention.bytes", "min.insync.replicas")
 """These have fields of their own in the form for a new topic."""

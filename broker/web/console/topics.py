@@ -12,7 +12,7 @@ from broker.web.console import topic_settings
 from broker.web.console.page import Page, PageRequest, Redirect, View, link, number
 from broker.web.user_request import UserRequest
 from ottla.client.model import OffsetSpec, TopicDescription
-from ottla.core.acls import Operation, ResourceType
+from ottla.core.security.acls import Operation, ResourceType
 
 _TOPIC: Final = ResourceType.TOPIC
 

@@ -13,8 +13,8 @@ from broker.web.records.schemas import UserSchemas
 from broker.web.user_request import UserRequest
 from ottla.client.fetcher import ConsumerRecord, Fetcher
 from ottla.client.model import IsolationLevel, OffsetSpec
-from ottla.core.acls import Operation, ResourceType
-from ottla.core.positions import Position, parse_position
+from ottla.core.security.acls import Operation, ResourceType
+from ottla.core.text.positions import Position, parse_position
 from ottla.record.batch import BatchHeader
 from ottla.tools.search import Decoder, Filter, Scan, Schemas, TopicLog
 from ottla.tools.search.scan import size_of

@@ -9,8 +9,8 @@ from functools import lru_cache
 from broker.http.site.messages import ReadSchemas
 from broker.http.site.problems import Problem
 from broker.web.user_request import UserRequest
-from ottla.core.acls import Operation, ResourceType
 from ottla.core.errors import OttlaError
+from ottla.core.security.acls import Operation, ResourceType
 from ottla.schemas import formats
 from ottla.schemas.encoder import Encoder
 from ottla.schemas.state import Version

@@ -18,10 +18,10 @@ from ottla.client.cluster import Cluster
 from ottla.client.errors import DeadlineError, protocol_error
 from ottla.client.leaders import partition_subject
 from ottla.client.model import TopicDescription
-from ottla.core.acls import Operation, ResourceType
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.hashing import partition_for_key
 from ottla.core.identifiers import Uuid
+from ottla.core.security.acls import Operation, ResourceType
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_request import (
     PartitionProduceData,

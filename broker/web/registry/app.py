@@ -21,7 +21,7 @@ from broker.web.registry.errors import Code, RegistryError
 from broker.web.registry.parsing import Parser
 from broker.web.registry.replica import Position, Replica
 from broker.web.user_request import UserRequest, Users
-from ottla.core.acls import Operation, ResourceType
+from ottla.core.security.acls import Operation, ResourceType
 
 logger = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ import msgspec
 
 from broker.web.registry.errors import Code, RegistryError, subject_not_found, unsupported
 from broker.web.registry.parsing import Parser
-from ottla.core.acls import Operation
+from ottla.core.security.acls import Operation
 from ottla.schemas.state import ID_MAX, Record, RegistryState, Version
 
 T = TypeVar("T")

@@ -6,7 +6,7 @@ from broker.web.registry.call import Call, Outcome
 from broker.web.registry.errors import Code, RegistryError
 from broker.web.registry.reading import visible
 from broker.web.registry.settings import check_writable
-from ottla.core.acls import Operation
+from ottla.core.security.acls import Operation
 from ottla.schemas.state import Version
 
 

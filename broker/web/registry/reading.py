@@ -11,8 +11,8 @@ from broker.web.registry.call import Call, Outcome, whole_number
 from broker.web.registry.contracts import properties_of, rules_of
 from broker.web.registry.errors import Code, RegistryError, invalid_schema, unsupported
 from broker.web.registry.parsing import source_of
-from ottla.core.acls import Operation
 from ottla.core.errors import OttlaError
+from ottla.core.security.acls import Operation
 from ottla.schemas.formats import KINDS, InvalidSchema
 from ottla.schemas.state import DEFAULT_CONTEXT, Content, Reference, Version, context_of
 

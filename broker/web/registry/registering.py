@@ -19,7 +19,7 @@ from broker.web.registry.reading import (
     require_references,
 )
 from broker.web.registry.settings import check_writable, config_of, mode_of
-from ottla.core.acls import Operation
+from ottla.core.security.acls import Operation
 from ottla.schemas.formats import REFERENCES_MAX, Incompatibility, InvalidSchema, Schema
 from ottla.schemas.json_schema import JsonSchema
 from ottla.schemas.json_source import refuse_repeated_keys

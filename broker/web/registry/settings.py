@@ -8,7 +8,7 @@ import msgspec
 
 from broker.web.registry.call import Call, Outcome
 from broker.web.registry.errors import Code, RegistryError, subject_not_found, unsupported
-from ottla.core.acls import Operation
+from ottla.core.security.acls import Operation
 from ottla.schemas.state import (
     ALL_CONTEXTS,
     DEFAULT_CONTEXT,

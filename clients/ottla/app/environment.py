@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from ottla.core.errors import OttlaError
-from ottla.core.operating_system import after_fork_in_child
+from ottla.core.system.operating_system import after_fork_in_child
 
 _NEED_REAL_TIME: Final = ("ottla.", "asyncio.", "concurrent.")
 

@@ -7,8 +7,8 @@ import re
 from typing import Any, Final, Literal, TypeAlias
 
 from ottla.core.errors import ConfigError
-from ottla.core.logs import FORMATS, LEVELS, JsonFormatter
-from ottla.core.redaction import without_secrets
+from ottla.core.system.logs import FORMATS, LEVELS, JsonFormatter
+from ottla.core.text.redaction import without_secrets
 
 LogLevel: TypeAlias = Literal["debug", "info", "warning", "error"]
 LogFormat: TypeAlias = Literal["text", "json"]

@@ -12,7 +12,7 @@ from ottla.app.errors import SendError
 from ottla.app.listener import Listener
 from ottla.app.outputs import Output, Source
 from ottla.app.records import HeaderList
-from ottla.core.operating_system import after_fork_in_child
+from ottla.core.system.operating_system import after_fork_in_child
 
 BLOCK_RECORDS_MAX: Final = 50_000
 BLOCK_BYTES_MAX: Final = 32 * 2**20

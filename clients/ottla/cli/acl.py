@@ -15,8 +15,8 @@ from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.core.acls import Acl, AclPermission
-    from ottla.core.authorization import AccessRules, Decision
+    from ottla.core.security.acls import Acl, AclPermission
+    from ottla.core.security.authorization import AccessRules, Decision
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -96,7 +96,7 @@ def allow(
 
       ottla acl allow User:shop produce topic:orders transactional-id:shop- --prefix
     """
-    from ottla.core.acls import AclPermission
+    from ottla.core.security.acls import AclPermission
 
     execute = is_executed(dry_run, execute, by_default=True)
     added = _entries(AclPermission.ALLOW, principal, operations, resources, host, prefix=prefix)
@@ -121,8 +121,8 @@ def deny(
 
       ottla acl deny User:alice write topic:orders
     """
-    from ottla.core.acl_words import CONSUME, PRODUCE
-    from ottla.core.acls import AclPermission
+    from ottla.core.security.acl_words import CONSUME, PRODUCE
+    from ottla.core.security.acls import AclPermission
 
     execute = is_executed(dry_run, execute, by_default=True)
     if operations in (PRODUCE, CONSUME):
@@ -155,8 +155,8 @@ def list_acls(
 
       ottla acl list --resource topic:orders
     """
-    from ottla.core.acl_words import Resource, as_json, parse_principal, parse_resource
-    from ottla.core.acls import AclFilter, PatternType
+    from ottla.core.security.acl_words import Resource, as_json, parse_principal, parse_resource
+    from ottla.core.security.acls import AclFilter, PatternType
 
     try:
         who = None if principal is None else parse_principal(principal)
@@ -224,7 +224,7 @@ def remove(
 
       ottla acl remove any any topic:orders
     """
-    from ottla.core.acl_words import ANY, as_json, command, filters, parse_resource
+    from ottla.core.security.acl_words import ANY, as_json, command, filters, parse_resource
 
     execute = is_executed(dry_run, execute, by_default=True)
     if not resources and (operations != ANY or principal == ANY or prefix):
@@ -284,9 +284,9 @@ def decide(
 
       ottla acl test User:alice write topic:payments --member-of payments
     """
-    from ottla.core.acl_words import as_json, command, each_operation, question
-    from ottla.core.acls import GROUP_PREFIX, AclPermission
-    from ottla.core.authorization import Decision, Rule
+    from ottla.core.security.acl_words import as_json, command, each_operation, question
+    from ottla.core.security.acls import GROUP_PREFIX, AclPermission
+    from ottla.core.security.authorization import Decision, Rule
 
     asked = each_operation(
         _entries(AclPermission.ALLOW, principal, operations, resources, [host], prefix=False)
@@ -329,7 +329,7 @@ def _note_other_groups(
     rules: AccessRules, decisions: Sequence[tuple[Acl, Decision]], groups: set[str]
 ) -> None:
     """Name the groups that would change a decision. Only a token tells whether it has them."""
-    from ottla.core.authorization import Rule
+    from ottla.core.security.authorization import Rule
 
     for verb, is_allowed in (("deny", True), ("allow", False)):
         asked = [
@@ -356,7 +356,7 @@ def _note_other_groups(
 def _rules(admin: Admin) -> AccessRules | None:
     """The rules by which the brokers decide. None: they have no authorizer."""
     from ottla.client.configs import ConfigResource, ResourceKind
-    from ottla.core.authorization import AccessRules
+    from ottla.core.security.authorization import AccessRules
 
     try:
         acls = admin.describe_acls()
@@ -379,8 +379,8 @@ def _rules(admin: Admin) -> AccessRules | None:
 
 
 def _decide(rules: AccessRules | None, asked: Acl, groups: Collection[str]) -> Decision:
-    from ottla.core.acls import CLUSTER_NAME, Operation, ResourceType
-    from ottla.core.authorization import Decision, Rule
+    from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
+    from ottla.core.security.authorization import Decision, Rule
 
     if rules is None:
         return Decision(True, Rule.NO_AUTHORIZER)
@@ -402,9 +402,9 @@ def _entries(
     *,
     prefix: bool,
 ) -> list[Acl]:
-    from ottla.core.acl_words import entries, parse_principal, parse_resource
-    from ottla.core.acls import WILDCARD
-    from ottla.core.authorization import host_fault
+    from ottla.core.security.acl_words import entries, parse_principal, parse_resource
+    from ottla.core.security.acls import WILDCARD
+    from ottla.core.security.authorization import host_fault
 
     for host in hosts or ():
         if fault := host_fault(host):
@@ -423,7 +423,7 @@ def _entries(
 
 
 def _add(acls: list[Acl], execute: bool, bootstrap: str | None, json_output: bool) -> None:
-    from ottla.core.acl_words import as_json, command, never_matches
+    from ottla.core.security.acl_words import as_json, command, never_matches
 
     for reason in dict.fromkeys(filter(None, map(never_matches, acls))):
         note(f"warning: {reason}.")

@@ -161,7 +161,7 @@ def apply(
 
 def read_file(file: Path, *, needs_passwords: bool) -> Declaration:
     """End the command if the file has a fault."""
-    from ottla.core.text_files import BYTES_MAX, decode_text
+    from ottla.core.text.text_files import BYTES_MAX, decode_text
     from ottla.tools.apply.reader import parse_declaration, read_declaration
 
     try:

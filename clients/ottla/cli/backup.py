@@ -24,7 +24,7 @@ from ottla.cli.safeguards import (
 )
 from ottla.cli.status_view import spinner
 from ottla.core.backup import BackupStatus
-from ottla.core.units import bytes_text
+from ottla.core.text.units import bytes_text
 
 app = typer.Typer(
     no_args_is_help=True, help="Show and check the backup, and keep or forget restore points."

@@ -8,7 +8,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
 from ottla.cli.output import print_table, say, suggest
-from ottla.core.units import bytes_text, time_text
+from ottla.core.text.units import bytes_text, time_text
 
 if TYPE_CHECKING:
     from ottla.core.backup import BackupStatus, Expired, RestorePlan, RestorePoint, TopicProgress

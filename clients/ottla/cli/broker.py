@@ -39,7 +39,7 @@ def list_brokers(bootstrap: BootstrapOption = None, json_output: JsonOption = Fa
     from ottla.cli.cluster_layout import layout_of
     from ottla.client.connection import Address
     from ottla.client.demotion import demoted_brokers
-    from ottla.core.units import bytes_text
+    from ottla.core.text.units import bytes_text
 
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)
@@ -108,7 +108,7 @@ def describe(
     """
     from ottla.cli.cluster_layout import layout_of
     from ottla.client.demotion import demoted_brokers
-    from ottla.core.units import bytes_text
+    from ottla.core.text.units import bytes_text
 
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)

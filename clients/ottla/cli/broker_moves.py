@@ -127,7 +127,7 @@ def unregister(
       ottla broker unregister 3
     """
     from ottla.cli.cluster_layout import holdings_of
-    from ottla.core.problems import named
+    from ottla.core.health.problems import named
 
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
@@ -195,7 +195,7 @@ def _move_without_goal(
     from ottla.cli.moving import carry_out
     from ottla.cli.own_mover import targets_for_broker
     from ottla.cli.plan_output import show_done
-    from ottla.core.problems import named
+    from ottla.core.health.problems import named
 
     targets = targets_for_broker(
         admin, broker_id, is_drain=is_drain, dry_run=dry_run, json_output=json_output
@@ -212,7 +212,7 @@ def _move_without_goal(
 
 
 def _warn_of_deleted_topics(broker_id: int, held: Holdings) -> None:
-    from ottla.core.problems import named
+    from ottla.core.health.problems import named
 
     if held.deleted_topics:
         names = named("deleted topic", held.deleted_topics)

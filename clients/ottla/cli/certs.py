@@ -23,7 +23,7 @@ from ottla.core.certificates.names import (
     parse_node,
 )
 from ottla.core.errors import ConfigError
-from ottla.core.operating_system import require_posix
+from ottla.core.system.operating_system import require_posix
 
 if TYPE_CHECKING:
     from ottla.core.certificates.folder import CertificateFolder

@@ -17,9 +17,9 @@ from ottla.cli.output import ReaderGone, print_json, say
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, YesOption, is_executed, must_ask
 from ottla.core.clock import TOLERANCE_MS, ClusterTime
 from ottla.core.errors import OttlaError
-from ottla.core.positions import time_text
-from ottla.core.problems import named
-from ottla.core.units import offset_text
+from ottla.core.health.problems import named
+from ottla.core.text.positions import time_text
+from ottla.core.text.units import offset_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin

@@ -98,7 +98,7 @@ class ClusterLayout:
 def layout_of(admin: Admin) -> ClusterLayout:
     """Request the current state from the cluster."""
     from ottla.client.demotion import brokers_with_flag
-    from ottla.core.broker_configs import DRAINED
+    from ottla.core.configs.broker_configs import DRAINED
 
     described = admin.describe_cluster()
     live = tuple(broker for broker in described.brokers if not broker.fenced)

@@ -22,8 +22,8 @@ from ottla.cli.output import note
 from ottla.cli.record_output import RecordPrinter
 from ottla.cli.registry import RegistryOption
 from ottla.client.target import Target, find_target
-from ottla.core.positions import Position, parse_position
-from ottla.core.text_files import read_text_file
+from ottla.core.text.positions import Position, parse_position
+from ottla.core.text.text_files import read_text_file
 from ottla.record.json_format import record_json as record_json
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ import typer
 from ottla.cli.consume_session import Session, new_consumer, on_interrupt, polls
 from ottla.cli.output import flush, note
 from ottla.core.errors import ConfigError
-from ottla.core.positions import Position
+from ottla.core.text.positions import Position
 
 if TYPE_CHECKING:
     from ottla.client.consumer import Start

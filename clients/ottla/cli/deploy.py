@@ -19,8 +19,8 @@ from ottla.cli.output import note, print_json, say
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import random_uuid, uuid_text
-from ottla.core.operating_system import require_posix
-from ottla.core.units import parse_duration_ms
+from ottla.core.system.operating_system import require_posix
+from ottla.core.text.units import parse_duration_ms
 from ottla.tools.deploy.checks import Check
 from ottla.tools.deploy.plan import (
     BROKERS_MAX,

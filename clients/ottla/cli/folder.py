@@ -9,7 +9,7 @@ import typer
 
 from ottla.client.target import DEFAULT_FOLDER, STATE_FILE, Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.operating_system import IS_POSIX
+from ottla.core.system.operating_system import IS_POSIX
 
 if TYPE_CHECKING:
     from ottla.tools.local.cluster import LocalCluster

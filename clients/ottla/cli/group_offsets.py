@@ -14,7 +14,7 @@ from ottla.cli.output import note, print_json, print_table, say, visible
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, foresee_refusal, is_executed
 from ottla.client.group_lag import ResetTarget, existing, logs_of, plan_reset
 from ottla.core.errors import ConfigError
-from ottla.core.positions import check_offset, parse_partitions
+from ottla.core.text.positions import check_offset, parse_partitions
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin

@@ -13,7 +13,7 @@ from ottla.cli.group_offsets import GroupArgument, number
 from ottla.cli.next_steps import command
 from ottla.cli.output import note, print_json, print_table, say, visible
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.lag import age_text
+from ottla.core.health.lag import age_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin

@@ -11,7 +11,7 @@ from ottla.cli.common import BootstrapOption, JsonOption
 from ottla.cli.output import fail, print_json, print_table, say, suggest, visible
 from ottla.cli.plan_output import ids_text
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
-from ottla.core.units import bytes_text
+from ottla.core.text.units import bytes_text
 
 app = typer.Typer(
     no_args_is_help=True, help="Show or pause the moves that the cluster makes by itself."
@@ -95,7 +95,7 @@ def resume(
 
 def _set_paused(bootstrap: str | None, *, paused: bool, executed: bool, json_output: bool) -> None:
     from ottla.client.demotion import set_flag
-    from ottla.core.broker_configs import HEALING_PAUSED
+    from ottla.core.configs.broker_configs import HEALING_PAUSED
 
     with common.admin(bootstrap) as admin:
         set_flag(admin, None, HEALING_PAUSED, is_set=paused, validate_only=not executed)

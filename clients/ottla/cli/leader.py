@@ -13,7 +13,7 @@ from ottla.cli.output import print_json, print_table, say
 from ottla.cli.reassign import TopicsOption
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-from ottla.core.problems import named
+from ottla.core.health.problems import named
 
 if TYPE_CHECKING:
     from ottla.client import Admin

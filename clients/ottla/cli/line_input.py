@@ -27,7 +27,7 @@ from io import BufferedReader
 from typing import Final, Protocol
 
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.text_files import MARK_BYTES_MAX, MARKS, SAMPLE_BYTES, encoding_of
+from ottla.core.text.text_files import MARK_BYTES_MAX, MARKS, SAMPLE_BYTES, encoding_of
 
 CHUNK_BYTES = 64 * 1024
 LINE_BYTES_MAX = 64 * 1024 * 1024

@@ -19,8 +19,8 @@ import typer
 from ottla.cli import connection_options
 from ottla.cli.output import fail, note, say, visible
 from ottla.cli.plugins import PluginGroup
-from ottla.core.characters import invisible_warning
 from ottla.core.errors import OttlaError, ProtocolError
+from ottla.core.text.characters import invisible_warning
 
 FAILED = 1
 USAGE = 2

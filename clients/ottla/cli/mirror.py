@@ -20,9 +20,9 @@ from ottla.cli.progress import ProgressLine, bar
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.client.target import find_target, warn_once
 from ottla.core.errors import OttlaError
+from ottla.core.health.problems import named
 from ottla.core.mirror import STOPPED, Link, LinkPlan, LinkRequest, LinkStatus
-from ottla.core.problems import named
-from ottla.core.units import parse_rate
+from ottla.core.text.units import parse_rate
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin

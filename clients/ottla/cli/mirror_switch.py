@@ -22,6 +22,7 @@ from ottla.cli.safeguards import (
     must_ask,
 )
 from ottla.client.target import find_target
+from ottla.core.health.problems import NAMES_MAX, named
 from ottla.core.mirror import SourceSecurity
 from ottla.core.mirror_switch import (
     PromotedTopic,
@@ -30,7 +31,6 @@ from ottla.core.mirror_switch import (
     SwitchError,
     SwitchReport,
 )
-from ottla.core.problems import NAMES_MAX, named
 
 Report = TypeVar("Report", SwitchReport, ReverseReport)
 

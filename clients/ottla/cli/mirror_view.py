@@ -13,9 +13,9 @@ from ottla.cli.backup_view import counted
 from ottla.cli.output import fail, flush, print_table, say, suggest, visible, write
 from ottla.cli.progress import bar
 from ottla.core.errors import OttlaError, ProtocolError
+from ottla.core.health.problems import named
 from ottla.core.mirror import MIRRORING, PROMOTED, Link, LinkStatus, TopicStatus, lag_text
-from ottla.core.problems import named
-from ottla.core.units import bytes_text, time_text
+from ottla.core.text.units import bytes_text, time_text
 
 if TYPE_CHECKING:
     from ottla.client.mirror import Verification

@@ -12,7 +12,7 @@ from ottla.cli.progress import ProgressLine, bar
 from ottla.core.errors import OttlaError
 from ottla.core.moves import Progress
 from ottla.core.reassignment.progress import Pace
-from ottla.core.units import bytes_text, time_text
+from ottla.core.text.units import bytes_text, time_text
 
 DELAY_SECONDS: Final = 2.0
 """A shorter delay is not worth a line."""

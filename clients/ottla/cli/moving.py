@@ -13,7 +13,7 @@ from ottla.cli import own_mover
 from ottla.cli.cluster_layout import latest_sizes
 from ottla.cli.move_progress import MoveError, move_progress
 from ottla.cli.progress import LINE_EVERY_SECONDS as LINE_EVERY_SECONDS
-from ottla.core.problems import named
+from ottla.core.health.problems import named
 from ottla.core.reassignment.progress import Copying, Measure
 
 if TYPE_CHECKING:

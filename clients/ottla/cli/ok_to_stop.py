@@ -15,7 +15,7 @@ from ottla.cli.units import seconds
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.core.ok_to_stop import Obstacle
+    from ottla.core.health.ok_to_stop import Obstacle
 
 _REQUEST_SECONDS_MAX: Final = 10.0
 
@@ -52,7 +52,7 @@ def ok_to_stop(
 
       ottla broker ok-to-stop 2 --wait 10m
     """
-    from ottla.core.ok_to_stop import VOTER_SILENT_MS_MAX
+    from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
 
     deadline_s = time.monotonic() + wait
     is_ok, shown = False, ""
@@ -86,7 +86,7 @@ def _obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
     """An error that may end by itself, as during an election, is an obstacle too."""
     from ottla.client.errors import DeadlineError, NoClusterError
     from ottla.client.stopping import find_obstacles
-    from ottla.core.ok_to_stop import Obstacle
+    from ottla.core.health.ok_to_stop import Obstacle
 
     try:
         return find_obstacles(admin, node_id)

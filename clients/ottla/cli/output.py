@@ -21,7 +21,7 @@ from typing import Any
 import typer
 
 from ottla.cli.next_steps import with_cluster
-from ottla.core.redaction import without_secrets
+from ottla.core.text.redaction import without_secrets
 
 _WIDTH_MAX = 10_000
 _COLUMN_EDGE = 3

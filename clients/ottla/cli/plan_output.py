@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from ottla.cli.output import print_json, print_table, say
-from ottla.core.units import bytes_text
+from ottla.core.text.units import bytes_text
 
 if TYPE_CHECKING:
     from ottla.core.reassignment.planner import Change

@@ -58,7 +58,7 @@ class PluginGroup(TyperGroup):
 
 def _warn_of_unit(error: Any) -> None:
     """Typer suggests --timeout for Kafka's --timeout-ms, but that option is in seconds."""
-    from ottla.core.similar_names import unit_of
+    from ottla.core.text.similar_names import unit_of
 
     if unit := unit_of(error.option_name):
         error.message = f"{error.message.rstrip('.')}. A unit belongs to the value, as in 24{unit}."

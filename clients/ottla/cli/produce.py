@@ -25,7 +25,7 @@ from ottla.cli.record_input import RecordReader
 from ottla.cli.registry import RegistryOption, encoder_of, registry_of
 from ottla.client.target import Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.text_files import MARKS
+from ottla.core.text.text_files import MARKS
 
 if TYPE_CHECKING:
     from ottla.client.producer import Acks, Producer

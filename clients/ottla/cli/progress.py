@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from ottla.cli.output import visible
-from ottla.core.units import bytes_text
+from ottla.core.text.units import bytes_text
 
 LINE_EVERY_SECONDS: Final = 5.0
 """Interval of the progress lines if standard error is not a terminal."""

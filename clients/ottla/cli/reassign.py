@@ -23,7 +23,7 @@ from ottla.cli.safeguards import (
     must_ask,
 )
 from ottla.core.errors import ConfigError
-from ottla.core.units import bytes_text
+from ottla.core.text.units import bytes_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -189,9 +189,9 @@ def apply(
       ottla reassign apply plan.json --throttle 50MB/s
     """
     from ottla.cli.own_mover import changes_of
-    from ottla.core.problems import named
+    from ottla.core.health.problems import named
     from ottla.core.reassignment.plan_file import parse_plan
-    from ottla.core.text_files import read_text_file
+    from ottla.core.text.text_files import read_text_file
 
     execute = is_executed(dry_run, execute, by_default=True)
     targets = parse_plan(read_text_file(file))
@@ -232,7 +232,7 @@ def run_plan(
 
 
 def parse_throttle(text: str | None) -> int | None:
-    from ottla.core.units import parse_rate
+    from ottla.core.text.units import parse_rate
 
     if text is None:
         return None
@@ -374,7 +374,7 @@ def _moving(admin: Admin, topics: Sequence[str] | None) -> list[tuple[str, int]]
 
 def _cancel_moves(admin: Admin, partitions: Sequence[tuple[str, int]]) -> None:
     """A move that ends just before its cancellation is an error, since its replicas have moved."""
-    from ottla.core.problems import named
+    from ottla.core.health.problems import named
 
     admin.alter_reassignments(dict.fromkeys(partitions))
     cancelled = set(partitions)

@@ -24,8 +24,8 @@ from ottla.client import target
 from ottla.core.backoff import Backoff
 from ottla.core.backup import RestorePlan, RestoreRequest
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-from ottla.core.problems import named
-from ottla.core.units import bytes_text
+from ottla.core.health.problems import named
+from ottla.core.text.units import bytes_text
 from ottla.tools.local.archive import URL_SETTING, create_archive
 
 if TYPE_CHECKING:

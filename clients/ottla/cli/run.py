@@ -20,7 +20,7 @@ from ottla.cli.output import note
 from ottla.cli.units import seconds
 from ottla.client import target
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.operating_system import IS_POSIX
+from ottla.core.system.operating_system import IS_POSIX
 
 if TYPE_CHECKING:
     from ottla.app import App

@@ -10,7 +10,7 @@ from typing import Any
 import typer
 
 from ottla.core.errors import ConfigError
-from ottla.core.text_files import BYTES_MAX, decode_text, read_text_file
+from ottla.core.text.text_files import BYTES_MAX, decode_text, read_text_file
 from ottla.schemas.client import SUBJECT_NOT_FOUND, RegistryClient, RegistryError
 from ottla.schemas.detection import imports_of, kind_of
 from ottla.schemas.state import full_name

@@ -26,7 +26,7 @@ from ottla.cli.safeguards import (
     must_ask,
 )
 from ottla.core.scrub import ScrubStatus
-from ottla.core.units import bytes_text, time_text
+from ottla.core.text.units import bytes_text, time_text
 
 POLL_SECONDS: Final = 0.25
 PATIENCE_SECONDS: Final = {"no_copy": 2.0, "waiting": 15.0, "repairing": 120.0, "absent": 30.0}

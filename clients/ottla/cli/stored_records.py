@@ -10,7 +10,7 @@ from typing import Final
 
 from ottla.cli.output import note
 from ottla.client.fetcher import ConsumerRecord
-from ottla.core.positions import Position, cursor_text
+from ottla.core.text.positions import Position, cursor_text
 from ottla.tools.search import Filter, Scan, TopicLog
 
 _STEP_RECORDS: Final = 2_000

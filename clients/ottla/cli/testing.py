@@ -16,7 +16,7 @@ import typer
 from ottla.cli.apply import ApplyOption
 from ottla.cli.common import JsonOption, SettingsOption
 from ottla.cli.up import parse_setting
-from ottla.core.operating_system import require_posix
+from ottla.core.system.operating_system import require_posix
 
 _PARENT_POLL_SECONDS: Final = 0.1
 

@@ -19,12 +19,12 @@ from ottla.cli.safeguards import (
     is_executed,
     must_ask,
 )
-from ottla.core.positions import time_text
+from ottla.core.text.positions import time_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
     from ottla.client.leaders import TopicPartition
-    from ottla.core.deleted_topics import UndeletableTopic
+    from ottla.core.extensions.deleted_topics import UndeletableTopic
 
 LOOK_SECONDS: Final = 3.0
 """For requests that only add to a question or a check."""
@@ -280,9 +280,9 @@ def delete_records(
 def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> None:
     """The dry run, which Kafka's deletions lack. It needs the right to describe the settings."""
     from ottla.client.configs import ConfigResource, ResourceKind
-    from ottla.core.archive_names import MIRROR_SETTING
+    from ottla.core.configs.topic_configs import DELETION_PROTECTION
     from ottla.core.errors import ErrorCode, ProtocolError
-    from ottla.core.topic_configs import DELETION_PROTECTION
+    from ottla.core.extensions.archive_names import MIRROR_SETTING
 
     values = None
     with _looking(bootstrap) as admin:

@@ -17,9 +17,9 @@ from typing import Final
 import typer
 
 from ottla.cli.output import note
-from ottla.core import units
 from ottla.core.errors import ConfigError
-from ottla.core.positions import (
+from ottla.core.text import units
+from ottla.core.text.positions import (
     TIME_FORMS,
     Moment,
     Position,
@@ -27,7 +27,7 @@ from ottla.core.positions import (
     parse_position,
     parse_time,
 )
-from ottla.core.units import parse_duration_ms
+from ottla.core.text.units import parse_duration_ms
 
 _CLOCK_SKEW_MS: Final = 60_000
 _RETENTION_UNITS: Final = {"retention.ms": "d", "retention.bytes": "GB"}

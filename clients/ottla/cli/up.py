@@ -27,7 +27,7 @@ from ottla.cli.watch import REFRESH_SECONDS as REFRESH_SECONDS
 from ottla.cli.watch import watch_until_interrupted
 from ottla.client.target import Target
 from ottla.core.errors import OttlaError
-from ottla.core.operating_system import require_posix
+from ottla.core.system.operating_system import require_posix
 from ottla.tools.local import failover_settings
 from ottla.tools.local.archive import (
     LAG_SETTING,
@@ -185,7 +185,7 @@ def _interrupt(*_: object) -> NoReturn:
 
 
 def _archive_settings(archive: str | None, lag: str | None) -> dict[str, str]:
-    from ottla.core.units import parse_duration_ms
+    from ottla.core.text.units import parse_duration_ms
 
     found = {} if archive is None else {URL_SETTING: archive_url(archive)}
     if lag is not None:

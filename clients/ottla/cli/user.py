@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from ottla.client.admin import Admin
-    from ottla.core.accounts import Account, CutOffEffect
-    from ottla.core.scram import ScramMechanism
+    from ottla.core.security.accounts import Account, CutOffEffect
+    from ottla.core.security.scram import ScramMechanism
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -94,7 +94,7 @@ def add(
 
       ottla user add alice --new-password-file alice.password
     """
-    from ottla.core.scram import ScramMechanism
+    from ottla.core.security.scram import ScramMechanism
 
     if password_file is not None:
         # It could be either. A wrong guess would give the new user the administrator's password.
@@ -151,7 +151,7 @@ def list_users(bootstrap: BootstrapOption = None, json_output: JsonOption = Fals
 
       ottla user list
     """
-    from ottla.core.accounts import Account
+    from ottla.core.security.accounts import Account
 
     with common.admin(bootstrap) as admin:
         passwords = {one.name: one.iterations for one in admin.describe_users()}
@@ -551,7 +551,7 @@ def _hint(verb: str, *names: str) -> str:
 
 
 def _mechanism(text: str) -> ScramMechanism:
-    from ottla.core.scram import ScramMechanism
+    from ottla.core.security.scram import ScramMechanism
 
     for one in ScramMechanism:
         if one.sasl_name == text.upper():

@@ -1,4 +1,4 @@
-"""Groups of users, cut-offs and one's own password. Only Ottla has them (`ottla.core.accounts`)."""
+"""Ottla's groups of users, cut-offs and one's own password (`ottla.core.security.accounts`)."""
 
 from __future__ import annotations
 
@@ -8,10 +8,18 @@ from collections.abc import Iterable, Sequence
 from ottla.client.cluster import Cluster
 from ottla.client.configs import ResourceKind
 from ottla.client.errors import UnsupportedApiError, check_code
-from ottla.core.accounts import CURRENT_PASSWORD, CUT_OFF, JOIN, LEAVE, USERS, Account, CutOffEffect
-from ottla.core.config_changes import ConfigOperation
+from ottla.core.configs.config_changes import ConfigOperation
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError
-from ottla.core.scram import new_salt, salted_password
+from ottla.core.security.accounts import (
+    CURRENT_PASSWORD,
+    CUT_OFF,
+    JOIN,
+    LEAVE,
+    USERS,
+    Account,
+    CutOffEffect,
+)
+from ottla.core.security.scram import new_salt, salted_password
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,

@@ -7,8 +7,15 @@ from typing import Any
 
 from ottla.client.cluster import Cluster
 from ottla.client.errors import check_code
-from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import DecodeError
+from ottla.core.security.acls import (
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_acls_request import AclCreation, CreateAclsRequest
 from ottla.protocol.messages.create_acls_response import CreateAclsResponse

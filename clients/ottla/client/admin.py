@@ -33,13 +33,13 @@ from ottla.client.model import (
 from ottla.client.offsets import TopicPartition, list_offsets
 from ottla.client.options import DEFAULT_BOOTSTRAP, ClientOptions, ignore
 from ottla.client.security import Security
-from ottla.core.accounts import Account, CutOffEffect
-from ottla.core.acls import Acl, AclFilter
-from ottla.core.deleted_topics import LISTING, UNDELETE, UndeletableTopic, deleted_name
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.deleted_topics import LISTING, UNDELETE, UndeletableTopic, deleted_name
+from ottla.core.extensions.in_flight import InFlight
 from ottla.core.identifiers import Uuid, uuid_text
-from ottla.core.in_flight import InFlight
-from ottla.core.scram import ITERATIONS, ScramMechanism
+from ottla.core.security.accounts import Account, CutOffEffect
+from ottla.core.security.acls import Acl, AclFilter
+from ottla.core.security.scram import ITERATIONS, ScramMechanism
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_partitions_request import (
     CreatePartitionsRequest,

@@ -1,4 +1,4 @@
-"""Calls to a cluster's archive (`ottla.core.archive_names`)."""
+"""Calls to a cluster's archive (`ottla.core.extensions.archive_names`)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from typing import Any, Final, TypeVar
 from ottla.client.calls import call
 from ottla.client.cluster import Cluster
 from ottla.client.errors import ConnectionLostError
-from ottla.core.archive_names import ARCHIVE, ARGUMENTS
 from ottla.core.backup import (
     Action,
     BackupStatus,
@@ -22,6 +21,7 @@ from ottla.core.backup import (
     from_json,
 )
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.extensions.archive_names import ARCHIVE, ARGUMENTS
 
 T = TypeVar("T")
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from ottla.client.calls import call
 from ottla.client.cluster import Cluster
-from ottla.core.archive_names import CLOCK, CLOCK_ARGUMENTS
 from ottla.core.clock import ClusterTime
+from ottla.core.extensions.archive_names import CLOCK, CLOCK_ARGUMENTS
 
 
 @dataclass(frozen=True, slots=True)

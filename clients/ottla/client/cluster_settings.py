@@ -32,8 +32,8 @@ from typing import Any, Final, TypedDict, cast
 from ottla.client.pem_files import pair_fault
 from ottla.client.security import Mechanism, Security, client_context
 from ottla.core.errors import ConfigError
-from ottla.core.operating_system import is_on_read_only_mount
-from ottla.core.text_files import decode_text, read_text_file
+from ottla.core.system.operating_system import is_on_read_only_mount
+from ottla.core.text.text_files import decode_text, read_text_file
 
 CLIENT_FILE: Final = "client.toml"
 SECRET_BYTES_MAX: Final = 64 * 1024
@@ -186,7 +186,7 @@ def _tls_context(settings: ClusterSettings) -> ssl.SSLContext | None:
 
 
 def _toml(path: Path) -> dict[str, Any]:
-    from ottla.core.toml_files import parse_toml
+    from ottla.core.text.toml_files import parse_toml
 
     try:
         return parse_toml(read_text_file(path))

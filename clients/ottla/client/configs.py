@@ -12,7 +12,7 @@ from typing import Final
 from ottla.client.cluster import Cluster
 from ottla.client.errors import check_code, protocol_error
 from ottla.client.model import ConfigEntry
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import incremental_alter_configs_request as altered

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
-from ottla.core.broker_configs import DEMOTED
-from ottla.core.config_spec import ConfigSpec
+from ottla.core.configs.broker_configs import DEMOTED
+from ottla.core.configs.config_spec import ConfigSpec
 from ottla.core.errors import OttlaError
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from ottla.client.admin import Admin
 from ottla.client.model import OffsetSpec
 from ottla.client.survey import hosts_other_topics, topic_settings
-from ottla.core.config_spec import split_list
+from ottla.core.configs.config_spec import split_list
 from ottla.core.errors import OttlaError
 
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from ottla.core.lag import EXACT_OFFSETS, lag_of
-from ottla.core.positions import check_offset
+from ottla.core.health.lag import EXACT_OFFSETS, lag_of
+from ottla.core.text.positions import check_offset
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin

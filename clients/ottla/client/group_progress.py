@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from ottla.client.log_ends import Backlog, bounds_of, read_backlogs
 from ottla.client.model import GroupDescription, GroupListing
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.lag import EXACT_OFFSETS, lag_of
+from ottla.core.health.lag import EXACT_OFFSETS, lag_of
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from ottla.client.calls import call
 from ottla.client.cluster import Cluster
-from ottla.core.archive_names import HEALING, HEALING_ARGUMENTS
 from ottla.core.backup import from_json
+from ottla.core.extensions.archive_names import HEALING, HEALING_ARGUMENTS
 from ottla.core.healing import HealingStatus
 
 

@@ -1,4 +1,4 @@
-"""Asks whether the user's rights hide a part of a list (`ottla.core.hidden`).
+"""Asks whether the user's rights hide a part of a list (`ottla.core.extensions.hidden`).
 
 Apache Kafka and earlier releases of Ottla do not know the question. The result is then False.
 """
@@ -11,7 +11,7 @@ from ottla.client.connection import Connection
 from ottla.client.coordinator import GroupCoordinatorLink
 from ottla.client.errors import check_code
 from ottla.core.errors import ErrorCode
-from ottla.core.hidden import HIDDEN, Listing
+from ottla.core.extensions.hidden import HIDDEN, Listing
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,

@@ -13,7 +13,7 @@ import textwrap
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from ottla.core.errors import ConfigError
-from ottla.core.text_files import decode_text
+from ottla.core.text.text_files import decode_text
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes

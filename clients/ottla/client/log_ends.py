@@ -19,7 +19,7 @@ from ottla.client.fetcher import fetch_request, fetched_partitions
 from ottla.client.leaders import TopicPartition, indexes_by_topic
 from ottla.client.model import OffsetSpec
 from ottla.core.errors import DecodeError, OttlaError
-from ottla.core.lag import EXACT_OFFSETS, SkippedOffsets
+from ottla.core.health.lag import EXACT_OFFSETS, SkippedOffsets
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from ottla.protocol.messages.list_offsets_request import (

@@ -11,9 +11,9 @@ from ottla.client.calls import call
 from ottla.client.cluster import Cluster
 from ottla.client.configs import ConfigResource, ResourceKind, describe_configs
 from ottla.client.connection import Connection
-from ottla.core.archive_names import MIRROR, MIRROR_ARGUMENTS, MIRROR_SETTING
 from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
+from ottla.core.extensions.archive_names import MIRROR, MIRROR_ARGUMENTS, MIRROR_SETTING
 from ottla.core.mirror import (
     STOPPED,
     Action,

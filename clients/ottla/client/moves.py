@@ -10,9 +10,9 @@ from ottla.client.cluster import Cluster
 from ottla.client.errors import UnsupportedApiError
 from ottla.client.features import finalized_level
 from ottla.client.leaders import TopicPartition
-from ottla.core.archive_names import MOVES, MOVES_ARGUMENTS
 from ottla.core.backup import from_json
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.archive_names import MOVES, MOVES_ARGUMENTS
 from ottla.core.moves import (
     LEVEL,
     PARTITIONS_MAX,

@@ -8,9 +8,9 @@ from typing import Final
 
 from ottla.client.cluster import Cluster
 from ottla.client.errors import check_code
-from ottla.core.quota_types import CLIENT_ID as CLIENT_ID
-from ottla.core.quota_types import IP as IP
-from ottla.core.quota_types import USER as USER
+from ottla.core.security.quota_types import CLIENT_ID as CLIENT_ID
+from ottla.core.security.quota_types import IP as IP
+from ottla.core.security.quota_types import USER as USER
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import alter_client_quotas_request as altered
 from ottla.protocol.messages.alter_client_quotas_response import AlterClientQuotasResponse

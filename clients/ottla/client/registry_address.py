@@ -9,7 +9,7 @@ from ottla.client.cluster import Cluster
 from ottla.client.configs import ResourceKind
 from ottla.client.errors import ConnectionLostError
 from ottla.core.errors import ErrorCode, OttlaError
-from ottla.core.registry_address import LOGIN, REGISTRY, URLS, usable_url
+from ottla.core.extensions.registry_address import LOGIN, REGISTRY, URLS, usable_url
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,

@@ -8,9 +8,9 @@ from typing import Any, Final
 from ottla.client.calls import call
 from ottla.client.cluster import Cluster
 from ottla.client.errors import AuthenticationError
-from ottla.core.archive_names import SCRUB, SCRUB_ARGUMENTS
 from ottla.core.backup import from_json
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.extensions.archive_names import SCRUB, SCRUB_ARGUMENTS
 from ottla.core.scrub import Action, Arguments, DamagedRange, ScrubStatus
 
 GIVE_UP_MS_MAX: Final = 600_000

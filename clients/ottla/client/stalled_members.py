@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.client.configs import ResourceKind
 from ottla.core.errors import OttlaError
-from ottla.core.lag import age_text
-from ottla.core.problems import named
-from ottla.core.silence import Reading, Silence
+from ottla.core.health.lag import age_text
+from ottla.core.health.problems import named
+from ottla.core.health.silence import Reading, Silence
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,

@@ -1,4 +1,4 @@
-"""Collects the input of `ottla.core.ok_to_stop` with Kafka's requests, which every release has."""
+"""Collects the input of `ottla.core.health.ok_to_stop` with requests that every release has."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from ottla.client.admin import Admin
 from ottla.client.model import QuorumDescription
 from ottla.client.survey import MIN_ISR, hosts_other_topics, topic_settings
 from ottla.core.errors import OttlaError
+from ottla.core.health.ok_to_stop import Obstacle, PartitionState, VoterState, obstacles_to_stop
 from ottla.core.machines import machine_of_node
-from ottla.core.ok_to_stop import Obstacle, PartitionState, VoterState, obstacles_to_stop
 
 _HIDDEN = Obstacle(
     "the broker has topics that this user cannot check; use a user with Describe and "

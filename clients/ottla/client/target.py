@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ottla.core.errors import ConfigError
-from ottla.core.operating_system import IS_POSIX, is_locked, process_started
+from ottla.core.system.operating_system import IS_POSIX, is_locked, process_started
 
 if TYPE_CHECKING:
     from ottla.client.cluster_settings import ClusterSettings

@@ -16,7 +16,7 @@ from ottla.client.errors import ClientError, check_code, protocol_error
 from ottla.client.hidden import hides
 from ottla.client.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.core.errors import ErrorCode
-from ottla.core.hidden import Listing
+from ottla.core.extensions.hidden import Listing
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_producers_request import (
     DescribeProducersRequest,

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from ottla.client.cluster import Change, Cluster
 from ottla.client.errors import check_code, protocol_error
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-from ottla.core.scram import ITERATIONS, ScramMechanism, new_salt, salted_password
+from ottla.core.security.scram import ITERATIONS, ScramMechanism, new_salt, salted_password
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.alter_user_scram_credentials_request import (
     AlterUserScramCredentialsRequest,

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from ottla.core.problems import named
-from ottla.core.units import time_text
+from ottla.core.health.problems import named
+from ottla.core.text.units import time_text
 
 MIRRORING: Final = "mirroring"
 STOPPED: Final = "stopped"

@@ -24,8 +24,8 @@ from typing import Final
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 from google.protobuf.message import DecodeError
 
-from ottla.core.child_process import ChildProcess
-from ottla.core.operating_system import after_fork_in_child
+from ottla.core.system.child_process import ChildProcess
+from ottla.core.system.operating_system import after_fork_in_child
 from ottla.schemas.formats import InvalidSchema, Undecided
 
 FILE_NAME: Final = "ottla-schema.proto"

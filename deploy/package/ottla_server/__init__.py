@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from ottla.core.errors import OttlaError
-from ottla.core.operating_system import require_posix
+from ottla.core.system.operating_system import require_posix
 
 _PACKAGES = Path(__file__).parent / "packages"
 

@@ -7,13 +7,13 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ottla.core.identifiers import Uuid
-from ottla.core.topic_configs import (
+from ottla.core.configs.topic_configs import (
     FOLLOWER_THROTTLED_REPLICAS,
     LEADER_THROTTLED_REPLICAS,
     TOPIC_CONFIGS,
     topic_config_fault,
 )
+from ottla.core.identifiers import Uuid
 from storage.archive.kafka.coordinators import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
 from storage.archive.kafka.directories import Directory, Unconvertible
 from storage.archive.kafka.metadata import (

@@ -15,10 +15,10 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final, TypeAlias
 
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from ottla.protocol.wire import read_tag, read_uvarint
 from ottla.record.batch import iter_records
 from storage.archive.kafka.directories import Unconvertible

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from ottla.client.demotion import set_flag
-from ottla.core.broker_configs import DRAINED, HEALING_PAUSED
+from ottla.core.configs.broker_configs import DRAINED, HEALING_PAUSED
 from ottla.core.errors import OttlaError
 from ottla.core.moves import Goal
 from tests.chaos.clients import CLIENT_LOG

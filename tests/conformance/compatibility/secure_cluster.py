@@ -15,7 +15,14 @@ from typing import Self
 
 from ottla.client.admin import Admin
 from ottla.client.producer import Producer
-from ottla.core.acls import WILDCARD, Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import (
+    WILDCARD,
+    Acl,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
 from ottla.testing import Cluster
 from ottla.tools.local.plan import CERTIFICATES
 from tests.support.security.identity_provider import AUDIENCE, ISSUER, IdentityProvider

@@ -8,8 +8,8 @@ import pytest
 
 from ottla.app import App, Sent
 from ottla.client.admin import Admin
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import OttlaError
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
 from tests.support.app.app_stories import Scene
 from tests.support.waiting import async_wait_until

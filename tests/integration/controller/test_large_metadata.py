@@ -6,7 +6,7 @@ import asyncio
 
 from controller.generated import metadata_pb2 as pb
 from controller.settings import ControllerSettings
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from tests.support.controller.control_plane import CLUSTER, BrokerNode, ControllerNode
 from tests.support.controller.memory_metadata_log import MemoryQuorum
 from tests.support.waiting import SECONDS_MAX

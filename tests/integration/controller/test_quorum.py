@@ -25,7 +25,7 @@ from controller.quorum.voter_set import VoterNode, VoterSet
 from controller.quorum.voter_thread import VoterThread
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from ottla.tools.local.ports import free_ports
 from storage.vfs import OsVfs
 from tests.support.controller.raft_simulation import History

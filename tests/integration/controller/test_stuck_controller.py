@@ -27,7 +27,7 @@ from controller.state_machine import Crossing, MetadataStateMachine
 from ottla.core.addresses import Address
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.tools.local.ports import free_ports
 from tests.support.in_loop import in_loop
 from tests.support.storage.memory_vfs import MemoryVfs

@@ -6,7 +6,7 @@ from confluent_kafka import Producer
 
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.testing import Cluster
 from tests.support.waiting import wait_until
 

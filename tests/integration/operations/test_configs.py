@@ -23,7 +23,7 @@ from ottla.client import configs
 from ottla.client.admin import Admin
 from ottla.client.cluster import Cluster as ClientCluster
 from ottla.client.options import ClientOptions
-from ottla.core.topic_configs import TOPIC_CONFIGS
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 from ottla.protocol.messages.metadata_response import MetadataResponse

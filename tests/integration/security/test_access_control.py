@@ -15,8 +15,15 @@ from confluent_kafka.admin import AclOperation, AclPermissionType, ResourcePatte
 from confluent_kafka.admin import ResourceType as Resource
 
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import (
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
 from tests.support.controller.control_plane import control_plane
 from tests.support.security.secured_cluster import SecuredCluster, secured_cluster
 from tests.support.waiting import SECONDS_MAX

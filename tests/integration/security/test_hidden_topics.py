@@ -7,10 +7,10 @@ from ottla.cli.main import run
 from ottla.client import Admin, Producer, Security, TransactionalProducer
 from ottla.client.model import NewTopic
 from ottla.client.stopping import find_obstacles
-from ottla.core.acl_words import entries, parse_resource
-from ottla.core.acls import AclPermission
 from ottla.core.backup import RestoreRequest
 from ottla.core.errors import ProtocolError
+from ottla.core.security.acl_words import entries, parse_resource
+from ottla.core.security.acls import AclPermission
 from ottla.testing import Cluster
 from ottla.tools.local.health import observe_for_doctor
 from tests.support.http import web

@@ -13,7 +13,7 @@ import pytest
 
 from broker.api.security.sasl.key_sets import read_keys
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.protocol.messages.create_delegation_token_request import CreateDelegationTokenRequest
 from ottla.protocol.messages.expire_delegation_token_request import ExpireDelegationTokenRequest
 from ottla.protocol.messages.metadata_request import MetadataRequest

@@ -30,7 +30,7 @@ from broker.common.measures import ErrorCounts
 from broker.control.metadata_cache import MetadataCache
 from ottla.core.clock import Clock, ManualClock, SystemClock
 from ottla.core.errors import ErrorCode
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
 from ottla.protocol.messages.heartbeat_request import HeartbeatRequest

@@ -14,7 +14,7 @@ from ottla.client import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.security import Security
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.load import LOAD_SETTING
+from ottla.core.health.load import LOAD_SETTING
 from ottla.testing import Cluster
 from ottla.tools.local.health import observe_for_doctor
 from tests.support.cluster.shell import User, first_port

@@ -11,7 +11,7 @@ import pytest
 from ottla.client import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.model import NewTopic
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.testing import Cluster
 from tests.support.waiting import SECONDS_MAX, attempts
 

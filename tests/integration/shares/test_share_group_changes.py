@@ -8,7 +8,7 @@ import pytest
 
 from ottla.client import Admin, ShareConsumer
 from ottla.client.configs import ConfigResource, ResourceKind
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.hashing import coordinator_partition
 from ottla.testing import Cluster
 from tests.support.shares.queue_commands import Queue

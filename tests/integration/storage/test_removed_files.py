@@ -12,7 +12,7 @@ import pytest
 from controller.metadata.rules import LEVEL_MAX
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.testing import Cluster
 from storage.names import DERIVED_SUFFIXES
 from tests.support.cluster import unfinalized_server

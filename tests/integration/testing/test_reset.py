@@ -13,7 +13,7 @@ from confluent_kafka import TopicPartition
 from ottla.client import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.quotas import QuotaEntity
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, OttlaError
 from ottla.testing import Cluster
 from tests.support.cluster.one_partition import (

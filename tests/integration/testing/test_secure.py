@@ -12,8 +12,8 @@ import jwt
 import pytest
 
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.protocol.messages.create_delegation_token_request import CreateDelegationTokenRequest
 from ottla.protocol.messages.describe_delegation_token_request import DescribeDelegationTokenRequest
 from ottla.protocol.messages.metadata_request import MetadataRequest

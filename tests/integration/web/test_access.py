@@ -8,7 +8,7 @@ import httpx2
 import pytest
 
 from ottla.client import Admin
-from ottla.core.acls import Operation
+from ottla.core.security.acls import Operation
 from ottla.testing import Cluster
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.plan import ClusterPlan, plan_on_ports

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
 from tests.support.http import web
 from tests.support.http.web import log_in, ok, text_of, token_of

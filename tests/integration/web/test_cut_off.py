@@ -7,9 +7,9 @@ from contextlib import ExitStack
 import pytest
 
 from ottla.client import Admin, AuthenticationError
-from ottla.core.acls import Operation
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.acls import Operation
+from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.messages.create_delegation_token_request import CreateDelegationTokenRequest
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from ottla.client import Admin, TransactionalProducer
-from ottla.core.units import setting_text, setting_value
+from ottla.core.text.units import setting_text, setting_value
 from ottla.testing import Cluster
 from tests.support.http import web
 from tests.support.http.web import log_in, ok, text_of, token_of

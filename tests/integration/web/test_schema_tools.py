@@ -11,7 +11,7 @@ import pytest
 from ottla import __version__
 from ottla.cli.main import run
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.schemas import wire
 from ottla.testing import Cluster
 from tests.support.client.command_line import Outcome

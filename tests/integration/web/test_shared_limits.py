@@ -11,7 +11,7 @@ import pytest
 
 from broker.web.api.app import READERS_MAX
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
 from tests.support.waiting import wait_until
 

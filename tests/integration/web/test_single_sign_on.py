@@ -7,7 +7,7 @@ import httpx2
 import pytest
 
 from ottla.client import Admin, Security
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
 from ottla.tools.local.health import brokers_seen
 from tests.support.http import web

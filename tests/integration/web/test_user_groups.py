@@ -3,9 +3,9 @@
 import pytest
 
 from ottla.client import Admin, Security
-from ottla.core.acl_words import entries, parse_resource
-from ottla.core.acls import AclPermission
 from ottla.core.errors import OttlaError
+from ottla.core.security.acl_words import entries, parse_resource
+from ottla.core.security.acls import AclPermission
 from ottla.testing import Cluster
 from tests.support.http import web
 from tests.support.http.web import ok, problem

@@ -20,7 +20,7 @@ from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.options import ClientOptions
 from ottla.client.quotas import QuotaEntity
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
 from storage import names
 from storage.directories.marks import partition_metadata_text

@@ -7,9 +7,9 @@ from dataclasses import astuple, replace
 import pytest
 
 from ottla.client import Admin
-from ottla.core.acls import AclFilter
 from ottla.core.errors import OttlaError
 from ottla.core.mirror import LinkRequest, SourceSecurity
+from ottla.core.security.acls import AclFilter
 from tests.support.mirror.entries import entries
 from tests.support.mirror.observer import Observer
 from tests.support.mirror.pair import Side

@@ -10,7 +10,7 @@ import confluent_kafka as ck
 import pytest
 
 from ottla.cli.main import run
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from tests.support.mirror.entries import entries
 from tests.support.mirror.pair import Pair, Side, two_clusters
 from tests.support.waiting import wait_until

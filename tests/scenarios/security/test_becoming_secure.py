@@ -13,8 +13,8 @@ from pathlib import Path
 import confluent_kafka
 
 from ottla.client import Admin, Security
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import OttlaError
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.plan import ClusterPlan, plan_ports
 from tests.support.cluster.shell import OTTLA, first_port

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from storage.archive import layout
 from storage.archive.manifests import latest_manifest
 from tests.simulation.archive.settings import BACKED_UP, TIERED

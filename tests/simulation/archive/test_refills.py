@@ -11,7 +11,7 @@ from broker.archive.cuts import TRANSACTION_TOPIC
 from broker.archive.refill import refill_copy
 from broker.archive.refill.refill_transactions import list_unfinished
 from broker.generated import archiving_pb2 as pb
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from tests.simulation.archive.lost_disks import accept_loss, disks_replaced
 from tests.simulation.archive.settings import BACKED_UP, TIERED
 from tests.simulation.archive.stories import Story, story

@@ -13,7 +13,7 @@ from broker.api.security.session import Session
 from broker.control.requests import ReplicaState
 from broker.replication.health.unproven_replicas import UnprovenReplicas
 from broker.replication.logs.replica_logs import PartitionKey
-from ottla.core.problems import Problem
+from ottla.core.health.problems import Problem
 from ottla.protocol.api import ApiKey
 from storage.compaction.cleaner import clean
 from storage.compaction.compactor import Compactor

@@ -18,8 +18,8 @@ from broker.control.requests import NewTopic
 from controller.decisions.upgrades import Software
 from controller.metadata.rules import LEVEL_MAX, LEVEL_MIN, RULES_FEATURE, rules_of
 from controller.metadata.state import PartitionMetadata
-from ottla.core import problems
 from ottla.core.errors import ErrorCode
+from ottla.core.health import problems
 from ottla.protocol.messages.delete_records_request import (
     DeleteRecordsPartition,
     DeleteRecordsRequest,

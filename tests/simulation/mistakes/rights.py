@@ -12,7 +12,14 @@ from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Final
 
 from broker.control.client import ControllerClient
-from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import (
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.delete_topics_request import DeleteTopicsRequest, DeleteTopicState
 from tests.simulation.ledger import Violation

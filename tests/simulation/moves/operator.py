@@ -12,8 +12,8 @@ from broker.control.client import ControllerClient
 from controller.metadata.goals import GoalKind
 from controller.metadata.state import ALL_BROKERS, BROKER, PartitionMetadata
 from ottla.core.backup import as_json
-from ottla.core.broker_configs import HEALING_PAUSED
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.broker_configs import HEALING_PAUSED
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.moves import Action, Arguments, Assignment, Goal
 
 if TYPE_CHECKING:

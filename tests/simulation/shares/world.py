@@ -17,8 +17,8 @@ from broker.shares.state import client, pruning, wire
 from broker.shares.state.interfaces import ShareKey, state_partition
 from broker.shares.state.operations import Kind, Operation
 from controller.metadata.state import GROUP, SHARE_STATE_TOPIC
-from ottla.core import group_configs
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs import group_configs
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ProtocolError
 from tests.simulation.ledger import Violation
 from tests.simulation.report import EventLog, Report

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from broker.api.security.access import Operation, ResourceType
 from broker.api.security.session import Session
-from ottla.core.authorization import Decision, Rule
+from ottla.core.security.authorization import Decision, Rule
 
 
 class Refusing:

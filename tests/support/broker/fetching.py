@@ -13,7 +13,7 @@ from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import AclAdded, AclRemoved
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import (
     FetchPartition,

@@ -10,7 +10,7 @@ from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataDelta
 from controller.metadata.state import AclAdded, AclRemoved
-from ottla.core.acls import Acl
+from ottla.core.security.acls import Acl
 from ottla.core.slicing import finish
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.entities import EntityType, paths, values

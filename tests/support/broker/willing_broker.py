@@ -45,7 +45,7 @@ from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE
 from controller.metadata.state import DelegationToken
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import NIL_UUID
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 from tests.support.broker.fake_broker import FakeBroker
 from tests.support.broker.node_settings import node_settings
 

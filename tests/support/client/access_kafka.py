@@ -4,8 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import (
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Message
 from ottla.protocol.messages import (

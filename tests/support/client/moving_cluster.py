@@ -19,7 +19,7 @@ from ottla.client.model import (
     TopicDescription,
 )
 from ottla.client.reassignments import LogDirectoryDescription, OngoingReassignment
-from ottla.core.config_spec import split_list
+from ottla.core.configs.config_spec import split_list
 from ottla.core.errors import ErrorCode, ProtocolError
 
 STEP_BYTES = 400

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import scramp
 
 from ottla.core.errors import ErrorCode
-from ottla.core.scram import ScramCredential, ScramMechanism, new_salt, salted_password
+from ottla.core.security.scram import ScramCredential, ScramMechanism, new_salt, salted_password
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Message
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest

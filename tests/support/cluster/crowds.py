@@ -8,7 +8,7 @@ import ssl
 import struct
 import time
 
-from ottla.core.operating_system import raise_descriptor_limit
+from ottla.core.system.operating_system import raise_descriptor_limit
 from ottla.record.build import build_batch
 from tests.support.waiting import SECONDS_MAX
 

@@ -13,7 +13,7 @@ import fastavro
 
 from ottla.client import Admin, Producer, ShareConsumer, TransactionalProducer
 from ottla.client.quotas import QuotaEntity
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.dead_letters.headers import dead_letter_headers
 from ottla.testing import Cluster
 from ottla.tools.search.schemas import schema_key

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 
 
 def entries(*texts: str) -> set[Acl]:

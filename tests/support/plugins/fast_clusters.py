@@ -15,7 +15,7 @@ from unittest.mock import patch
 
 import pytest
 
-from ottla.core.operating_system import inherited_by_fork
+from ottla.core.system.operating_system import inherited_by_fork
 from ottla.tools.local import processes
 from ottla.tools.local.launcher import shared_launcher
 from tests.support.plugins import fork_server

@@ -11,7 +11,8 @@ from typing import Any, Final, TypeAlias
 
 import pytest
 
-from ottla.core.acls import (
+from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import (
     CLUSTER_NAME,
     WILDCARD,
     Acl,
@@ -20,7 +21,6 @@ from ottla.core.acls import (
     PatternType,
     ResourceType,
 )
-from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
 from ottla.record.build import build_batch

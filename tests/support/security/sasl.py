@@ -12,7 +12,7 @@ from broker.api.security.sasl.credentials import Credentials, TokenCredentials
 from broker.api.security.sasl.exchange import Challenge, Exchange, Proof
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import Record, ScramCredentialChanged
-from ottla.core.scram import ScramCredential, ScramMechanism, new_salt, salted_password
+from ottla.core.security.scram import ScramCredential, ScramMechanism, new_salt, salted_password
 
 ITERATIONS = 4096
 

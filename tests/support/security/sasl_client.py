@@ -10,7 +10,7 @@ from typing import Any
 from broker.api.handlers import load_all
 from broker.api.network.listener import Server
 from ottla.core.errors import ErrorCode
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey, api_spec, request_header_version, response_header_version
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest
 from ottla.protocol.messages.sasl_handshake_request import SaslHandshakeRequest

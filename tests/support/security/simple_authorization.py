@@ -8,7 +8,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Collection, Sequence
 
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 
 IMPLIED = {
     Operation.DESCRIBE: {Operation.READ, Operation.WRITE, Operation.DELETE, Operation.ALTER},

@@ -5,7 +5,7 @@ import subprocess
 from dataclasses import replace
 
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclPermission, PatternType, ResourceType
+from ottla.core.security.acls import Acl, AclPermission, PatternType, ResourceType
 from tests.support.cluster.shell import OTTLA
 
 

@@ -18,7 +18,7 @@ from controller.decisions.token_commands import TOKENS_MAX
 from controller.decisions.user_commands import ITERATIONS_MAX
 from controller.metadata.state import CLIENT_METRICS, DelegationToken
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.scram import ScramCredential, ScramMechanism, salted_password
+from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.messages import alter_replica_log_dirs_request as dirs
 from ottla.protocol.messages import create_delegation_token_request as create_token

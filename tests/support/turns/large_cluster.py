@@ -18,9 +18,9 @@ from controller.decisions.commands import add_to_command, apply, check_bounds
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import AclAdded, PartitionMetadata, TopicMetadata
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.protocol.api import ApiKey, api_spec
 from tests.support.broker.deciding_controller import DecidingController
 from tests.support.broker.node_settings import node_settings

@@ -8,7 +8,7 @@ from typing import Any, cast
 from controller.decisions.quota_commands import ENTITIES_MAX
 from controller.decisions.user_commands import CREDENTIALS_MAX
 from ottla.core.hashing import coordinator_partition
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import describe_quorum_request as quorum
 from ottla.protocol.messages.describe_acls_request import DescribeAclsRequest

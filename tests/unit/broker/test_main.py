@@ -11,7 +11,7 @@ import pytest
 from broker.main import main
 from controller.quorum.bootstrap import read_mark
 from controller.quorum.first_users import read_first_users
-from ottla.core.scram import ScramMechanism, salted_password
+from ottla.core.security.scram import ScramMechanism, salted_password
 from storage.vfs import OsVfs
 
 SETTINGS = """

@@ -15,7 +15,7 @@ from broker.http.connection_slots import ConnectionSlots
 from broker.http.metrics.route import SCRAPES_MAX, MetricsRoute
 from broker.http.routes import HttpRequest
 from broker.web.threads import Threads
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 from tests.support.in_loop import in_loop, turns
 from tests.support.shares.share_broker import ShareBroker, Worker, errors
 from tests.support.waiting import SECONDS_MAX

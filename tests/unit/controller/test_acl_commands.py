@@ -13,7 +13,8 @@ from controller.metadata.codec import (
     decode_snapshot,
     encode_snapshot,
 )
-from ottla.core.acls import (
+from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import (
     Acl,
     AclFilter,
     AclPermission,
@@ -21,7 +22,6 @@ from ottla.core.acls import (
     PatternType,
     ResourceType,
 )
-from ottla.core.errors import ErrorCode
 from tests.support.controller.cluster_states import Cluster
 
 ORDERS = Acl(

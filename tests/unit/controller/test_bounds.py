@@ -23,7 +23,7 @@ from controller.metadata.codec import decode_snapshot, encode_snapshot, record_m
 from controller.metadata.state import PartitionMetadata, partition_records
 from controller.quorum.commands import COMMAND_BYTES_MAX
 from controller.state_machine import Applied, Restored
-from ottla.core.config_spec import VALUE_CHARACTERS_MAX
+from ottla.core.configs.config_spec import VALUE_CHARACTERS_MAX
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import finish
 from tests.support.controller.cluster_states import Cluster

@@ -16,10 +16,10 @@ from controller.metadata.rules import (
     rules_of,
 )
 from controller.metadata.state import BROKER, TOPIC
-from ottla.core.broker_configs import DEFAULT_ONLY_BROKER_CONFIGS, RUN_TIME_BROKER_CONFIGS
-from ottla.core.config_spec import VALUE_CHARACTERS_MAX
+from ottla.core.configs.broker_configs import DEFAULT_ONLY_BROKER_CONFIGS, RUN_TIME_BROKER_CONFIGS
+from ottla.core.configs.config_spec import VALUE_CHARACTERS_MAX
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS, TOPIC_SETTINGS
 from ottla.core.errors import ErrorCode
-from ottla.core.topic_configs import TOPIC_CONFIGS, TOPIC_SETTINGS
 from tests.support.controller.cluster_states import Cluster
 
 THROTTLED = "leader.replication.throttled.replicas"

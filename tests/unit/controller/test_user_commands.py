@@ -8,7 +8,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot, scram_credential_message
 from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from tests.support.controller.cluster_states import Cluster
 
 SHA_256, SHA_512 = ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512

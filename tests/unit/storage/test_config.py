@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ConfigError
-from ottla.core.topic_configs import TOPIC_CONFIGS
 from storage.config import LogConfig, TimestampType
 
 

@@ -14,7 +14,7 @@ from typing import Final, Protocol
 from broker.api.security.sasl.exchange import CannotCheck
 from broker.common.fair_share import Budget
 from broker.control.metadata_cache import MetadataCache
-from ottla.core.scram import ScramCredential, ScramMechanism, salted_password
+from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 
 MODELS_MAX: Final = 16
 """How many of the oldest credentials decoys resemble."""

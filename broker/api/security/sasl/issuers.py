@@ -17,7 +17,7 @@ from broker.common.settings.declared import values
 from broker.common.settings.loading import load, with_values
 from ottla.client.security import client_context
 from ottla.core.errors import ConfigError
-from ottla.core.text_files import read_text_file
+from ottla.core.text.text_files import read_text_file
 
 _SOURCE: Final = "sasl.oauthbearer.jwks.endpoint.url"
 _ISSUER: Final = "sasl.oauthbearer.expected.issuer"

@@ -9,7 +9,7 @@ from broker.api.security.sasl.exchange import NewExchange
 from broker.api.security.sasl.issuers import issuers_of
 from broker.api.security.sasl.settings import OAuthSettings, SaslSettings
 from broker.api.security.sasl.token_keys import TokenKeys
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 
 
 class Mechanisms:

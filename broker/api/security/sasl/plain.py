@@ -7,7 +7,7 @@ from typing import Final
 
 from broker.api.security.sasl.credentials import Credentials, Derivations
 from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Proof
-from ottla.core.scram import ScramCredential
+from ottla.core.security.scram import ScramCredential
 
 _REFUSED: Final = "Authentication failed: Invalid username or password"
 

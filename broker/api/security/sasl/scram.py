@@ -11,7 +11,7 @@ import scramp
 
 from broker.api.security.sasl.credentials import Credentials, TokenCredential
 from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Challenge, Proof
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 
 _FIRST: Final = re.compile(
     r"(?P<header>(?P<flag>[^,]*),(?:a=(?P<acts_as>[^,]+))?,)"

@@ -26,7 +26,7 @@ from broker.coordinators.groups.streams.topology import (
     Topology,
     by_subtopology,
 )
-from ottla.core.config_spec import INT_MAX
+from ottla.core.configs.config_spec import INT_MAX
 from ottla.core.slicing import paced
 
 

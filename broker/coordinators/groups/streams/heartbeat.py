@@ -37,7 +37,7 @@ from broker.coordinators.groups.streams.requests import StreamsHeartbeat, Stream
 from broker.coordinators.groups.streams.topology import Task, Topology
 from broker.coordinators.groups.streams_settings import StreamsRules
 from broker.coordinators.runtime.machine import Turn
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 
 
 def decide_heartbeat(

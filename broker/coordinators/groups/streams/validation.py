@@ -15,7 +15,7 @@ from broker.coordinators.groups.streams.topology import (
     write_topology,
 )
 from controller.metadata.state import INTERNAL_TOPICS
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import topic_name_fault
 from ottla.protocol.messages import streams_group_heartbeat_request as sent

@@ -23,7 +23,7 @@ from broker.server.settings.kafka.security import convert_security
 from broker.server.settings.kafka.variables import ONE_BROKER
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, uuid_text
-from ottla.core.redaction import without_secrets
+from ottla.core.text.redaction import without_secrets
 from storage.setting_fields import SettingSpec, environment_name
 
 ANY_CLUSTER_ID: Final = uuid_text(NIL_UUID)

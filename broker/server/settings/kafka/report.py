@@ -10,9 +10,9 @@ from broker.common.settings.listener_names import spec_of
 from broker.common.settings.toml_text import assignment
 from broker.server.settings import NodeSettings
 from broker.server.settings.kafka.conversion import ANY_CLUSTER_ID, convert
-from ottla.core.config_spec import ConfigType
-from ottla.core.properties import parse_properties
-from ottla.core.redaction import without_secrets
+from ottla.core.configs.config_spec import ConfigType
+from ottla.core.text.properties import parse_properties
+from ottla.core.text.redaction import without_secrets
 
 
 def report(text: str, path: str, hostname: str) -> str:

@@ -10,7 +10,7 @@ from broker.api.security.settings import STANDARD_AUTHORIZER
 from broker.common.addresses import ListenerAddress
 from broker.server.settings.kafka.draft import Draft
 from broker.server.settings.kafka.variables import CHECKS_REVOCATION
-from ottla.core.properties import jaas_options
+from ottla.core.text.properties import jaas_options
 from storage.setting_fields import LISTENER_PREFIX
 
 _MECHANISMS: Final = "sasl.enabled.mechanisms"

@@ -15,11 +15,11 @@ from broker.generated.shares_pb2 import DeadLetterBatch
 from broker.replication.replica import ACKS_ALL
 from broker.shares.delivery.settings import DeadLetterSettings
 from controller.metadata.state import GROUP, TOPIC, ClusterState, TopicMetadata
-from ottla.core.broker_configs import DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_TOPIC_PREFIX
-from ottla.core.config_spec import shown
+from ottla.core.configs.broker_configs import DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_TOPIC_PREFIX
+from ottla.core.configs.config_spec import shown
+from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
+from ottla.core.configs.topic_configs import DEAD_LETTER_GROUP_ENABLE as ENABLE
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-from ottla.core.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
-from ottla.core.topic_configs import DEAD_LETTER_GROUP_ENABLE as ENABLE
 from ottla.record.batch import shift_timestamps
 
 COMMIT_SECONDS_MAX: Final = 45.0

@@ -32,8 +32,8 @@ from cryptography.hazmat.primitives.serialization import (
 from ottla.core.certificates.names import REVOKED
 from ottla.core.certificates.signing import Authority, new_key
 from ottla.core.errors import ConfigError
-from ottla.core.operating_system import lock_file
-from ottla.core.private_files import ignore_in_git, replace_file
+from ottla.core.system.operating_system import lock_file
+from ottla.core.system.private_files import ignore_in_git, replace_file
 
 _OTHERS_MAY_WRITE = 0o022
 _SERIALS = "serials.txt"

@@ -14,7 +14,7 @@ import reprlib
 from collections.abc import Mapping
 from typing import Any, Final
 
-from ottla.core.config_spec import INT_MAX
+from ottla.core.configs.config_spec import INT_MAX
 from ottla.core.errors import ConfigError
 
 VERSION: Final = 1

@@ -24,7 +24,7 @@ from ottla.core.reassignment.filling import fill_leaders, fill_replicas
 from ottla.core.reassignment.layout import Broker as Broker
 from ottla.core.reassignment.layout import Layout, Planned
 from ottla.core.reassignment.layout import PartitionPlace as PartitionPlace
-from ottla.core.units import bytes_text
+from ottla.core.text.units import bytes_text
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from ottla.core.broker_configs import FOLLOWER_THROTTLED_RATE, LEADER_THROTTLED_RATE
-from ottla.core.config_spec import split_list
+from ottla.core.configs.broker_configs import FOLLOWER_THROTTLED_RATE, LEADER_THROTTLED_RATE
+from ottla.core.configs.config_spec import split_list
+from ottla.core.configs.topic_configs import FOLLOWER_THROTTLED_REPLICAS, LEADER_THROTTLED_REPLICAS
 from ottla.core.reassignment.progress import Copying
-from ottla.core.topic_configs import FOLLOWER_THROTTLED_REPLICAS, LEADER_THROTTLED_REPLICAS
 
 RATES: Final = (LEADER_THROTTLED_RATE.name, FOLLOWER_THROTTLED_RATE.name)
 """Settings of brokers."""

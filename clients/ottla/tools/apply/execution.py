@@ -10,9 +10,9 @@ from ottla.client.admin import Admin
 from ottla.client.configs import ConfigChange, ConfigOperation
 from ottla.client.model import NewTopic
 from ottla.client.quotas import QuotaEntity
-from ottla.core.acls import Acl, AclFilter
 from ottla.core.errors import OttlaError
-from ottla.core.scram import ITERATIONS
+from ottla.core.security.acls import Acl, AclFilter
+from ottla.core.security.scram import ITERATIONS
 from ottla.schemas.client import RegistryClient
 from ottla.tools.apply import plan as steps
 from ottla.tools.apply import subjects

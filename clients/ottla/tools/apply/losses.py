@@ -10,9 +10,9 @@ import math
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from ottla.core import topic_configs
-from ottla.core.config_spec import split_list
-from ottla.core.units import setting_text
+from ottla.core.configs import topic_configs
+from ottla.core.configs.config_spec import split_list
+from ottla.core.text.units import setting_text
 from ottla.tools.apply.model import BrokerDefaults, Settings
 
 _SWITCHES: Final = (

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
+from ottla.core.configs.topic_configs import is_followed
 from ottla.core.mirror import PROMOTED, Link
-from ottla.core.topic_configs import is_followed
 from ottla.tools.apply.model import Declaration, State, Topic
 
 

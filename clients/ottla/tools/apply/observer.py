@@ -27,11 +27,11 @@ from ottla.client.errors import (
 from ottla.client.quotas import QuotaEntity
 from ottla.client.security import Mechanism, Security
 from ottla.client.users import UserDescription
-from ottla.core.acls import AclPermission, Operation, ResourceType
-from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
+from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
+from ottla.core.configs.group_configs import GROUP_CONFIGS
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS, topic_defaults
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.group_configs import GROUP_CONFIGS
-from ottla.core.topic_configs import TOPIC_CONFIGS, topic_defaults
+from ottla.core.security.acls import AclPermission, Operation, ResourceType
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_config_resources_request import ListConfigResourcesRequest
 from ottla.protocol.messages.list_config_resources_response import ListConfigResourcesResponse

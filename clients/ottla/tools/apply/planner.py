@@ -14,9 +14,9 @@ from typing import Final, TypeVar
 
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.quotas import QuotaEntity
-from ottla.core.acl_words import command
-from ottla.core.acls import Acl, AclPermission, ResourceType
-from ottla.core.topic_configs import DELETION_PROTECTION
+from ottla.core.configs.topic_configs import DELETION_PROTECTION
+from ottla.core.security.acl_words import command
+from ottla.core.security.acls import Acl, AclPermission, ResourceType
 from ottla.tools.apply import plan as steps
 from ottla.tools.apply.losses import Layers, loss
 from ottla.tools.apply.mirrors import without_mirrored

@@ -16,17 +16,17 @@ from typing import Final, TypeVar
 
 from ottla.client.cluster_settings import read_secret
 from ottla.client.options import ignore
-from ottla.core.acl_words import never_matches
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
-from ottla.core.broker_configs import RUN_TIME_BROKER_CONFIGS
-from ottla.core.characters import invisible_warning
-from ottla.core.config_spec import INT_MAX, ConfigSpec
+from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
+from ottla.core.configs.config_spec import INT_MAX, ConfigSpec
+from ottla.core.configs.group_configs import GROUP_CONFIGS
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ConfigError
-from ottla.core.group_configs import GROUP_CONFIGS
 from ottla.core.identifiers import topic_name_fault
-from ottla.core.text_files import read_text_file
-from ottla.core.topic_configs import TOPIC_CONFIGS
-from ottla.core.units import setting_value
+from ottla.core.security.acl_words import never_matches
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.text.characters import invisible_warning
+from ottla.core.text.text_files import read_text_file
+from ottla.core.text.units import setting_value
 from ottla.schemas.detection import imports_of, kind_of
 from ottla.schemas.formats import KINDS
 from ottla.schemas.state import full_name

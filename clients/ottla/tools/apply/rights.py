@@ -6,9 +6,16 @@ import itertools
 import shlex
 from collections.abc import Mapping, Set
 
-from ottla.core import acl_words
-from ottla.core.acls import CLUSTER_NAME, WILDCARD, Acl, AclPermission, Operation, ResourceType
-from ottla.core.authorization import EVERYONE, AccessRules, host_fault
+from ottla.core.security import acl_words
+from ottla.core.security.acls import (
+    CLUSTER_NAME,
+    WILDCARD,
+    Acl,
+    AclPermission,
+    Operation,
+    ResourceType,
+)
+from ottla.core.security.authorization import EVERYONE, AccessRules, host_fault
 from ottla.tools.apply.model import State, User
 
 

@@ -9,9 +9,9 @@ from typing import Any
 
 import yaml
 
-from ottla.core.acl_words import as_json, command
-from ottla.core.acls import Acl
-from ottla.core.units import setting_text
+from ottla.core.security.acl_words import as_json, command
+from ottla.core.security.acls import Acl
+from ottla.core.text.units import setting_text
 from ottla.tools.apply.model import ENTITY_KEYS, SECTIONS, Entity, Settings, State, Subject
 from ottla.tools.apply.rights import parse_right
 from ottla.tools.apply.yaml_nodes import PASTED_CHARACTERS

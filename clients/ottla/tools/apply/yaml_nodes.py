@@ -13,9 +13,9 @@ from typing import Final
 
 import yaml
 
-from ottla.core.config_spec import shown
+from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ConfigError
-from ottla.core.similar_names import did_you_mean
+from ottla.core.text.similar_names import did_you_mean
 
 DEPTH_MAX: Final = 20
 CHARACTERS_MAX: Final = 8_000_000

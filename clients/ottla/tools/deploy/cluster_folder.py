@@ -34,9 +34,9 @@ from ottla.core.certificates.folder import CertificateFolder
 from ottla.core.certificates.names import NODE_AUTHORITY, REVOKED, NodeNames, identity
 from ottla.core.certificates.signing import names_of, node_certificate
 from ottla.core.errors import ConfigError
-from ottla.core.private_files import ignore_in_git, replace_file
-from ottla.core.text_files import read_text_file
-from ottla.core.toml_files import parse_toml
+from ottla.core.system.private_files import ignore_in_git, replace_file
+from ottla.core.text.text_files import read_text_file
+from ottla.core.text.toml_files import parse_toml
 from ottla.tools.deploy.machine_folder import (
     ENVIRONMENT,
     FILES,

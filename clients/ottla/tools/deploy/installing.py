@@ -20,9 +20,9 @@ from typing import Final
 
 from ottla import __version__
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.operating_system import IS_POSIX, lock_file
-from ottla.core.private_files import IGNORE_FILE, ignore_in_git, replace_file
-from ottla.core.toml_files import parse_toml
+from ottla.core.system.operating_system import IS_POSIX, lock_file
+from ottla.core.system.private_files import IGNORE_FILE, ignore_in_git, replace_file
+from ottla.core.text.toml_files import parse_toml
 from ottla.tools.deploy import preflight, service
 from ottla.tools.deploy.checks import Check
 from ottla.tools.deploy.machine_folder import (

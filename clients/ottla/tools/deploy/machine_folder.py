@@ -23,7 +23,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from ottla.core.errors import ConfigError
-from ottla.core.private_files import IGNORE_FILE, ignore_in_git, replace_file
+from ottla.core.system.private_files import IGNORE_FILE, ignore_in_git, replace_file
 from ottla.tools.deploy.plan import BROKERS_MAX, CONFIG_FOLDER
 from ottla.tools.deploy.unit import server_options
 from ottla.tools.local.processes import check_settings

@@ -15,7 +15,7 @@ from typing import Final
 
 from ottla.core.addresses import Address
 from ottla.core.machines import broker_ids
-from ottla.core.units import parse_size
+from ottla.core.text.units import parse_size
 from ottla.tools.deploy.machine_folder import Manifest
 from ottla.tools.deploy.plan import Settings, listener_addresses
 from ottla.tools.deploy.unit import MEMORY_PERCENT, USER, is_hidden

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ottla.core.broker_configs import TOPIC_DEFAULTS
+from ottla.core.configs.broker_configs import TOPIC_DEFAULTS
+from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ConfigError
-from ottla.core.topic_configs import topic_defaults
-from ottla.core.units import setting_value
+from ottla.core.text.units import setting_value
 from ottla.tools.apply.losses import Layers, loss
 from ottla.tools.apply.model import BrokerDefaults
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ottla.core.problems import NAMES_MAX, named
+from ottla.core.health.problems import NAMES_MAX, named
 from ottla.tools.local import procedures
 from ottla.tools.local.doctor import ClusterFacts, Diagnosis, Finding, backup_hints, machine_of
 from ottla.tools.local.reachability import is_loopback

@@ -34,7 +34,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.operating_system import require_posix
+from ottla.core.system.operating_system import require_posix
 from ottla.tools.local import parent_pipe
 from ottla.tools.local.folder_lock import LOCK_FILE, private
 from ottla.tools.local.folder_lock import locked as locked

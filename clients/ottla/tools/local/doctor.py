@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from ottla.core.broker_configs import DRAINED
-from ottla.core.config_spec import split_list
-from ottla.core.host import HostReport
-from ottla.core.load import WINDOW_SECONDS, BrokerLoad
-from ottla.core.problems import NAMES_MAX, ProblemKind, named
+from ottla.core.configs.broker_configs import DRAINED
+from ottla.core.configs.config_spec import split_list
+from ottla.core.health.host import HostReport
+from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad
+from ottla.core.health.problems import NAMES_MAX, ProblemKind, named
 from ottla.core.reassignment.throttles import LISTS, RATES, entries_of
 from ottla.tools.local import procedures
 from ottla.tools.local.reachability import (
@@ -81,7 +81,7 @@ class BrokerPlace:
 
 @dataclass(frozen=True, slots=True)
 class ReportedProblem:
-    """What a node reports about itself (core/problems.py). A later release can have more kinds."""
+    """What a node reports about itself (core/health/problems.py). Later releases can add kinds."""
 
     node: str
     """Such as "node 2", or an address."""

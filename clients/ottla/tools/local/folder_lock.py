@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import IO
 
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.operating_system import lock_file
+from ottla.core.system.operating_system import lock_file
 
 LOCK_FILE = "cluster.lock"
 _POLL_SECONDS = 0.05

@@ -25,8 +25,8 @@ from ottla.client.security import Security
 from ottla.client.stalled_members import REMEDY, stalled_members
 from ottla.client.survey import MIN_ISR, hosts_other_topics, topic_settings
 from ottla.core.errors import OttlaError, ProtocolError
-from ottla.core.host import HOST_SETTING, HostReport
-from ottla.core.load import LOAD_SETTING, BrokerLoad
+from ottla.core.health.host import HOST_SETTING, HostReport
+from ottla.core.health.load import LOAD_SETTING, BrokerLoad
 from ottla.core.reassignment.throttles import LISTS, RATES
 from ottla.tools.local import procedures
 from ottla.tools.local.archive import URL_SETTING

@@ -30,7 +30,7 @@ from pathlib import Path
 from typing import Final
 
 from ottla.core.errors import OttlaError
-from ottla.core.operating_system import inherited_by_fork, packet_socket_pair
+from ottla.core.system.operating_system import inherited_by_fork, packet_socket_pair
 from ottla.tools.local import processes
 from ottla.tools.local.folder_lock import private
 from ottla.tools.local.processes import NodeProcess, ProcessIdentity, process_started

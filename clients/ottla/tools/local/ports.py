@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from functools import cache
 
 from ottla.core.errors import ConfigError
-from ottla.core.operating_system import lock_byte, require_posix
+from ottla.core.system.operating_system import lock_byte, require_posix
 
 # These ports are below the range that systems use for outgoing connections. So no such connection
 # takes the port of a stopped node before the node starts again.

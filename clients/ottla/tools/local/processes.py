@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ottla.core import operating_system
 from ottla.core.errors import OttlaError
-from ottla.core.operating_system import LOCKS_FILE as LOCKS_FILE
-from ottla.core.operating_system import is_locked as is_locked
-from ottla.core.operating_system import process_started as process_started
+from ottla.core.system import operating_system
+from ottla.core.system.operating_system import LOCKS_FILE as LOCKS_FILE
+from ottla.core.system.operating_system import is_locked as is_locked
+from ottla.core.system.operating_system import process_started as process_started
 
 _POLL_SECONDS = 0.02
 

@@ -15,7 +15,7 @@ from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.security import Security
 from ottla.core.errors import OttlaError
-from ottla.core.problems import PROBLEMS_SETTING
+from ottla.core.health.problems import PROBLEMS_SETTING
 from ottla.tools.local.doctor import ReportedProblem
 
 ANSWER_SECONDS_MAX = 5.0

@@ -26,7 +26,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ottla.core.private_files import ignore_in_git
+from ottla.core.system.private_files import ignore_in_git
 from ottla.tools.local import failover_settings
 from ottla.tools.local.folder_lock import private
 from ottla.tools.local.plan import ADMINISTRATOR, CERTIFICATES, CERTIFIED_HOSTS, ClusterPlan

@@ -15,7 +15,7 @@ from typing import Final
 from ottla.client.cluster import Cluster
 from ottla.client.fetcher import ConsumerRecord
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.positions import time_text
+from ottla.core.text.positions import time_text
 from ottla.schemas.state import Version
 from ottla.schemas.wire import Framed, unframe
 from ottla.tools.search.json_text import PARSED_BYTES_MAX, is_json

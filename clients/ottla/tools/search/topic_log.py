@@ -23,7 +23,7 @@ from ottla.client.leaders import ByTopic, TopicPartition, ask_leaders, partition
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.client.offsets import list_offsets
 from ottla.core.errors import DecodeError, ErrorCode
-from ottla.core.positions import Position, check_offset
+from ottla.core.text.positions import Position, check_offset
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from ottla.protocol.parts import RecordsSource

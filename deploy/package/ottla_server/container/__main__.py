@@ -5,9 +5,9 @@ from __future__ import annotations
 import signal
 import sys
 
-from ottla.core.characters import escape_unencodable_output
 from ottla.core.errors import OttlaError
-from ottla.core.redaction import without_secrets
+from ottla.core.text.characters import escape_unencodable_output
+from ottla.core.text.redaction import without_secrets
 from ottla_server import add_to_path
 
 

@@ -11,8 +11,8 @@ from ottla.client.admin import Admin
 from ottla.client.errors import ConnectionLostError, NoClusterError
 from ottla.client.security import Mechanism, Security, client_context
 from ottla.core.errors import ConfigError
-from ottla.core.properties import jaas_options, parse_properties
-from ottla.core.text_files import read_text_file
+from ottla.core.text.properties import jaas_options, parse_properties
+from ottla.core.text.text_files import read_text_file
 
 WAIT_SECONDS: Final = 60.0
 """Kafka's tools wait this long for a broker, and init containers rely on that."""

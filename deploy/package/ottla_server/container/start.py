@@ -19,8 +19,8 @@ from broker.server.settings.kafka.variables import properties_of
 from controller.generated.metadata_pb2 import ScramCredentialRecord
 from controller.quorum.first_users import new_user
 from ottla.core.errors import ConfigError
-from ottla.core.properties import parse_properties
-from ottla.core.text_files import read_text_file
+from ottla.core.text.properties import parse_properties
+from ottla.core.text.text_files import read_text_file
 from ottla_server.container.volumes import folder_settings
 from storage.setting_fields import LISTENER_PREFIX, environment_name
 

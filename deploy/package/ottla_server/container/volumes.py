@@ -12,7 +12,7 @@ from typing import Final
 
 from broker.server.settings.folders import refuse_kafka_data
 from ottla.core.errors import ConfigError
-from ottla.core.operating_system import mount_of
+from ottla.core.system.operating_system import mount_of
 
 OWN_VOLUME: Final = Path("/var/lib/ottla")
 USUAL_FOLDERS: Final = (

@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.core.logs import configure_logging
-from ottla.core.operating_system import PROCESS_FOLDER
+from ottla.core.system.logs import configure_logging
+from ottla.core.system.operating_system import PROCESS_FOLDER
 from ottla_server.kubernetes.api import Api
 from ottla_server.kubernetes.release import Release
 

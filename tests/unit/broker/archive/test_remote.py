@@ -16,9 +16,9 @@ from broker.replication.without_archive import NoRemoteTier
 from broker.shares.state.interfaces import DeadLetterCause, ShareKey
 from controller.metadata.state import GROUP, ConfigsChanged, Restore
 from ottla.core.backoff import Backoff
+from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import delete_records_request as deleting
 from ottla.protocol.messages.fetch_response import FetchResponse

@@ -26,11 +26,18 @@ from controller.metadata.state import (
     Record,
     ScramCredentialChanged,
 )
-from ottla.core.acls import CLUSTER_NAME, Acl, AclPermission, Operation, PatternType, ResourceType
-from ottla.core.authorization import AccessRules
 from ottla.core.backup import RestoreRequest
 from ottla.core.errors import ProtocolError
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.acls import (
+    CLUSTER_NAME,
+    Acl,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
+from ottla.core.security.authorization import AccessRules
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from storage.archive import layout
 from storage.archive.store import DamagedObject
 from storage.generated.archive_pb2 import Extent, Head, Manifest, Partition, Topic

@@ -4,7 +4,7 @@ import pytest
 
 from broker.archive.notes import Notes
 from broker.archive.points.topic_defaults import BUILT_IN, kept_settings
-from ottla.core.topic_configs import topic_configs_fault
+from ottla.core.configs.topic_configs import topic_configs_fault
 from storage.generated.archive_pb2 import Topic
 
 

@@ -17,7 +17,7 @@ from controller.metadata.codec import record_message
 from controller.metadata.state import Endpoint
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from storage.directories.directory import StopState
 from tests.support.broker.fake_controller import CLUSTER, FakeCall, FakeController
 from tests.support.controller.cluster_states import Cluster

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from broker.control.config_admin import ConfigAdmin
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.broker.deciding_controller import DecidingController
 

@@ -22,8 +22,8 @@ from controller.metadata.state import (
     partition_records,
 )
 from controller.state_machine import Applied, MetadataStateMachine, Restored
-from ottla.core.acls import AclPermission
 from ottla.core.errors import ProtocolError
+from ottla.core.security.acls import AclPermission
 from ottla.core.slicing import Steps, finish
 from tests.support.broker.large_metadata import (
     CREATED,

@@ -1,7 +1,7 @@
 import logging
 
 from broker.http.readiness import REPEAT_MS, ProblemLog, Readiness
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 
 FULL = Problem(ProblemKind.DISK_FULL, "the disk is full", "free it")
 WARNING = Problem(ProblemKind.UNKNOWN_LOGS, "a log is unknown", "adopt it")

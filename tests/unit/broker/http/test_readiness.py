@@ -16,7 +16,7 @@ from controller.metadata.state import (
     PartitionsChanged,
     TopicCreated,
 )
-from ottla.core.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem, ProblemKind
 
 TOPIC_ID = bytes(15) + b"\x01"
 

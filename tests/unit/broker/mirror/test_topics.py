@@ -6,7 +6,7 @@ from broker.archive.notes import Notes
 from broker.mirror.syncing.topics import SourceSettings, is_recreated, new_mirror
 from controller.metadata.mirror_state import MirroredTopic
 from ottla.client.model import PartitionDescription, TopicDescription
-from ottla.core.topic_configs import effective_topic_configs, topic_configs_fault
+from ottla.core.configs.topic_configs import effective_topic_configs, topic_configs_fault
 
 DEFAULTS = effective_topic_configs()
 PINNED = {key: DEFAULTS[key] for key in ("cleanup.policy", "retention.ms", "retention.bytes")}

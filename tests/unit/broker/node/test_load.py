@@ -13,7 +13,7 @@ from broker.common.memory_use import Cgroup
 from broker.http.metrics.families import Registry
 from broker.http.metrics.load import load_families
 from broker.node.load import NAMED_MAX, CpuReader, LoadWatch, Reading
-from ottla.core.load import BrokerLoad, ClientLoad
+from ottla.core.health.load import BrokerLoad, ClientLoad
 from ottla.tools.local.doctor import ClusterFacts, diagnose
 
 HOSTILE = '"} 1\n\x1b[2J\\[red]\u202e'

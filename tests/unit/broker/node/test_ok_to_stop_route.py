@@ -7,7 +7,7 @@ import pytest
 from broker.http.readiness import Readiness
 from broker.http.routes import HttpRequest
 from broker.node import ok_to_stop
-from ottla.core.ok_to_stop import VoterState
+from ottla.core.health.ok_to_stop import VoterState
 
 REQUEST = HttpRequest("GET", "/health/ok-to-stop")
 

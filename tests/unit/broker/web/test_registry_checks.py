@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
-from ottla.core.child_process import ChildProcess
+from ottla.core.system.child_process import ChildProcess
 from ottla.schemas import json_schema_compatibility, protobuf_compiler
 from ottla.schemas.formats import parse
 from tests.support.http.registry_broker import ID, NOTE, Broker, record, uses

@@ -17,7 +17,7 @@ from controller.quorum.first_users import (
 )
 from controller.state_machine import Applied
 from ottla.core.errors import ConfigError
-from ottla.core.scram import ScramCredential, ScramMechanism, salted_password
+from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 from storage.vfs import OpenMode, read_file
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 from tests.support.waiting import SECONDS_MAX

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from ottla.core.errors import ErrorCode
-from ottla.core.positions import time_text
+from ottla.core.text.positions import time_text
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
 

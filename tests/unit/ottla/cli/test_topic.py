@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.core.deleted_topics import UndeletableTopic
 from ottla.core.errors import ErrorCode
+from ottla.core.extensions.deleted_topics import UndeletableTopic
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
 from tests.support.client.command_line import CommandLine

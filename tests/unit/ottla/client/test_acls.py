@@ -5,8 +5,15 @@ from dataclasses import replace
 import pytest
 
 from ottla.client import Admin
-from ottla.core.acls import Acl, AclFilter, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.security.acls import (
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_acls_response import (
     AclDescription,

@@ -9,7 +9,7 @@ from ottla.client.errors import ConnectionLostError
 from ottla.client.group_progress import Progress
 from ottla.client.model import GroupDescription, GroupMember
 from ottla.client.stalled_members import SILENT_MS, stalled_members
-from ottla.core.silence import PREFIX, Reading, Silence
+from ottla.core.health.silence import PREFIX, Reading, Silence
 
 MEMBER = GroupMember("m", None, "app", "/10.0.0.7", (("t", 0), ("t", 1)))
 GROUP = GroupDescription("g", "Stable", "consumer", "range", 1, (MEMBER,))

@@ -9,7 +9,7 @@ from scramp import ScramMechanism as Reference
 from ottla.client import Admin
 from ottla.client.users import is_portable
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
 from tests.support.client.access_kafka import AccessKafka
 

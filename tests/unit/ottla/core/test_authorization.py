@@ -7,8 +7,15 @@ from dataclasses import replace
 
 import pytest
 
-from ottla.core.acls import CLUSTER_NAME, Acl, AclPermission, Operation, PatternType, ResourceType
-from ottla.core.authorization import AccessRules, Decision, Rule, host_fault
+from ottla.core.security.acls import (
+    CLUSTER_NAME,
+    Acl,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
+from ottla.core.security.authorization import AccessRules, Decision, Rule, host_fault
 
 READS = Acl(
     ResourceType.TOPIC,

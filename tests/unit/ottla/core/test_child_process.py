@@ -2,7 +2,7 @@ import signal
 
 import pytest
 
-from ottla.core.child_process import ChildProcess, python_command
+from ottla.core.system.child_process import ChildProcess, python_command
 
 pytestmark = pytest.mark.process
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.core.client_metrics_configs import (
+from ottla.core.configs.client_metrics_configs import (
     CLIENT_METRICS_CONFIGS,
     PREFIXES_MAX,
     client_metrics_configs_fault,

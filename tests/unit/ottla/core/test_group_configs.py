@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.core.config_spec import LONG_MAX
-from ottla.core.group_configs import GROUP_CONFIGS, group_configs_fault, reset_duration_ms
+from ottla.core.configs.config_spec import LONG_MAX
+from ottla.core.configs.group_configs import GROUP_CONFIGS, group_configs_fault, reset_duration_ms
 
 
 def test_all_defaults_are_accepted_together() -> None:

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.core.lag import lag_of
+from ottla.core.health.lag import lag_of
 
 
 @pytest.mark.parametrize(

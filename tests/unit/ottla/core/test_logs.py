@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.core.logs import JsonFormatter, TextFormatter, configure_logging, request_fields
+from ottla.core.system.logs import JsonFormatter, TextFormatter, configure_logging, request_fields
 
 
 def record(message: str) -> logging.LogRecord:

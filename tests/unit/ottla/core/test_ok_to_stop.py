@@ -2,8 +2,8 @@
 
 import pytest
 
+from ottla.core.health.ok_to_stop import PartitionState, VoterState, obstacles_to_stop
 from ottla.core.machines import machine_of_node
-from ottla.core.ok_to_stop import PartitionState, VoterState, obstacles_to_stop
 
 
 def voters(*states):

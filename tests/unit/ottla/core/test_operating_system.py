@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 import re2
 
-from ottla.core import operating_system
+from ottla.core.system import operating_system
 from tests.support.machine import other_systems
 from tests.support.paths import ROOT, matching
 
@@ -20,7 +20,7 @@ def macos(tmp_path_factory):
     commands = other_systems.imitating("macos", tmp_path_factory.mktemp("macos"))
 
     def run(code, *arguments, **variables):
-        start = "import os, sys; from ottla.core.operating_system import *\n"
+        start = "import os, sys; from ottla.core.system.operating_system import *\n"
         return subprocess.run(
             [f"{commands}/python", "-c", start + code, *map(str, arguments)],
             env={**os.environ, **variables},
@@ -46,7 +46,7 @@ def test_no_other_module_names_what_only_linux_has():
         for file in matching(f"{folder}/**/*.py")
         if file.name != "operating_system.py" and (match := banned.search(file.read_text("utf-8")))
     ]
-    assert found == [], "use ottla.core.operating_system"
+    assert found == [], "use ottla.core.system.operating_system"
 
 
 @pytest.mark.process

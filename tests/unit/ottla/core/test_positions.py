@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ottla.core import units
 from ottla.core.errors import ConfigError
-from ottla.core.positions import (
+from ottla.core.text import units
+from ottla.core.text.positions import (
     Position,
     UnknownPartitionError,
     check_offset,

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from ottla.cli.output import fail
-from ottla.core.logs import JsonFormatter, TextFormatter
-from ottla.core.redaction import without_secrets
+from ottla.core.system.logs import JsonFormatter, TextFormatter
+from ottla.core.text.redaction import without_secrets
 
 KEY = "PRIVATE KEY-----"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import scramp
 
-from ottla.core.scram import ScramCredential, ScramMechanism, salted_password
+from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 
 SALT = b"0123456789abcdef"
 

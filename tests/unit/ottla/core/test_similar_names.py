@@ -2,8 +2,8 @@
 
 import pytest
 
-from ottla.core.similar_names import did_you_mean
-from ottla.core.units import setting_value
+from ottla.core.text.similar_names import did_you_mean
+from ottla.core.text.units import setting_value
 
 KNOWN = ("retention.ms", "retention.bytes")
 

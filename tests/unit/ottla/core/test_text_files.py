@@ -3,7 +3,7 @@
 import pytest
 
 from ottla.core.errors import ConfigError
-from ottla.core.text_files import decode_text, read_text_file
+from ottla.core.text.text_files import decode_text, read_text_file
 
 TEXT = 'log.dirs = "/srv/Öfen"\nnode.id = 1\n'
 

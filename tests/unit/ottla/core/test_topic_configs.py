@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.core.config_spec import split_list
-from ottla.core.topic_configs import (
+from ottla.core.configs.config_spec import split_list
+from ottla.core.configs.topic_configs import (
     TOPIC_CONFIGS,
     effective_topic_configs,
     topic_config_fault,

@@ -1,6 +1,6 @@
 import pytest
 
-from ottla.core.units import parse_duration_ms, parse_size
+from ottla.core.text.units import parse_duration_ms, parse_size
 
 
 @pytest.mark.parametrize(

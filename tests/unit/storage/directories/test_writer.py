@@ -12,7 +12,7 @@ import pytest
 
 from ottla.core.clock import ManualClock, SystemClock
 from ottla.core.errors import ProtocolError
-from ottla.core.operating_system import memory_bytes
+from ottla.core.system.operating_system import memory_bytes
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.directories import writer

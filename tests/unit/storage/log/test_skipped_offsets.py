@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from ottla.core.lag import EXACT_OFFSETS, lag_of
+from ottla.core.health.lag import EXACT_OFFSETS, lag_of
 from storage.config import LogConfig
 from tests.support.storage.disk import Disk, append, batch, marker
 

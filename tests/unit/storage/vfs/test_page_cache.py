@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ottla.core import operating_system
+from ottla.core.system import operating_system
 from storage.vfs import is_cached
 
 

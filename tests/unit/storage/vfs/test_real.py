@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.core.operating_system import _mount_of
+from ottla.core.system.operating_system import _mount_of
 from storage.vfs import OpenMode, OsVfs
 
 

@@ -4,9 +4,9 @@ import pytest
 
 from broker.api.configs.entries import broker_settings
 from broker.api.configs.group_bounds import GroupBounds
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.group_configs import GROUP_CONFIGS
 from ottla.core.errors import ProtocolError
-from ottla.core.group_configs import GROUP_CONFIGS
 from tests.support.broker.node_settings import node_settings
 
 

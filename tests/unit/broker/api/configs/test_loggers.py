@@ -8,7 +8,7 @@ import pytest
 
 import broker
 from broker.api.configs.loggers import ALIASES, KAFKA, alter_loggers, describe_loggers
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import ErrorCode, ProtocolError
 
 SET, DELETE, APPEND = ConfigOperation.SET, ConfigOperation.DELETE, ConfigOperation.APPEND

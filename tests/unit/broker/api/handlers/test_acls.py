@@ -17,8 +17,8 @@ from broker.control import security_admin
 from broker.control.metadata_cache import CatchUp
 from broker.control.security_admin import AclAdmin
 from controller.decisions import acl_commands
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_acls_request import AclCreation, CreateAclsRequest
 from ottla.protocol.messages.delete_acls_request import DeleteAclsFilter, DeleteAclsRequest

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from broker.api.handlers import describe_topic_partitions, describe_user_scram_credentials
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from ottla.core.slicing import Work
 from ottla.protocol.messages.describe_topic_partitions_request import DescribeTopicPartitionsRequest
 from ottla.protocol.messages.describe_user_scram_credentials_request import (

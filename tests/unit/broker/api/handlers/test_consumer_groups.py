@@ -7,8 +7,8 @@ import pytest
 from broker.api.handlers import consumer_group_describe, consumer_group_heartbeat, offset_fetch
 from broker.coordinators.groups.settings import GroupSettings
 from controller.metadata.state import AclAdded
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.protocol.messages.consumer_group_describe_request import ConsumerGroupDescribeRequest
 from ottla.protocol.messages.consumer_group_heartbeat_request import (
     ConsumerGroupHeartbeatRequest,

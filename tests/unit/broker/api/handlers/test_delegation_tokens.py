@@ -22,9 +22,9 @@ from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
 from broker.control.security_admin import TokenAdmin
 from controller.metadata.state import Account, AclAdded
-from ottla.core.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.errors import ErrorCode
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_delegation_token_request import (
     CreatableRenewers,

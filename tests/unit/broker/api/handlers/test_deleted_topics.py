@@ -18,8 +18,8 @@ from controller.metadata.state import (
     PartitionMetadata,
     Undeletion,
 )
-from ottla.core.deleted_topics import UNDELETE, UndeletableTopic, deleted_name
 from ottla.core.errors import ErrorCode
+from ottla.core.extensions.deleted_topics import UNDELETE, UndeletableTopic, deleted_name
 from ottla.core.identifiers import uuid_text
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.create_topics_request import CreatableTopicConfig

@@ -12,10 +12,10 @@ from broker.api.configs.loggers import LEVELS
 from broker.api.handlers import describe_configs
 from broker.server.settings import NodeSettings
 from controller.generated import control_pb2
-from ottla.core.broker_configs import DYNAMIC_BROKER_CONFIGS
+from ottla.core.configs.broker_configs import DYNAMIC_BROKER_CONFIGS
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ErrorCode
-from ottla.core.problems import Problem, ProblemKind
-from ottla.core.topic_configs import TOPIC_CONFIGS
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsRequest,

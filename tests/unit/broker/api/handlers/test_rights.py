@@ -16,8 +16,8 @@ from broker.api.handlers import load_all
 from broker.api.security.access import Access
 from broker.api.security.authorizer import AclAuthorizer
 from broker.api.security.session import Session
-from ottla.core.acls import CLUSTER_NAME, Acl, Operation, ResourceType
 from ottla.core.errors import ErrorCode
+from ottla.core.security.acls import CLUSTER_NAME, Acl, Operation, ResourceType
 from ottla.protocol.api import ApiKey
 from tests.support.broker.dispatched import ask
 from tests.support.broker.error_codes import error_codes

@@ -14,8 +14,8 @@ import pytest
 from broker.api.handlers import load_all
 from broker.api.network.dispatch import Dispatcher
 from broker.api.security.forwarded import FORWARDED
-from ottla.core.acls import Operation, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import Operation, ResourceType
 from ottla.protocol.api import ApiKey
 from tests.support.broker.error_codes import error_codes
 from tests.support.broker.lagging_broker import CLIENT, Broker, id_paths

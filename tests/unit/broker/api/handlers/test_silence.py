@@ -7,7 +7,7 @@ import pytest
 from broker.api.handlers.silence import silence_entries
 from broker.api.security.access import ResourceType
 from broker.api.security.session import Session
-from ottla.core.silence import Reading
+from ottla.core.health.silence import Reading
 
 
 @pytest.mark.parametrize("refused", [None, ResourceType.GROUP, ResourceType.TOPIC])

@@ -8,7 +8,7 @@ from scramp import ScramMechanism as ScrampMechanism
 
 from broker.control.security_admin import UserAdmin
 from ottla.core.errors import ErrorCode
-from ottla.core.scram import ScramMechanism, salted_password
+from ottla.core.security.scram import ScramMechanism, salted_password
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.alter_user_scram_credentials_request import (
     AlterUserScramCredentialsRequest,

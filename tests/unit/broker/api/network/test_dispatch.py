@@ -20,7 +20,7 @@ from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
 from broker.common.measures import ErrorCounts
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
-from ottla.core.logs import JsonFormatter, TextFormatter
+from ottla.core.system.logs import JsonFormatter, TextFormatter
 from ottla.protocol.api import ApiKey
 from ottla.protocol.header import RequestHeader
 from ottla.protocol.messages.api_versions_response import ApiVersionsResponse

@@ -20,7 +20,7 @@ from broker.api.security.authorizer import AllowAll
 from broker.common.measures import ErrorCounts
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ConfigError
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from tests.support.waiting import SECONDS_MAX
 
 SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))

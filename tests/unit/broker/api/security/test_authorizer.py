@@ -13,8 +13,8 @@ from broker.api.security.authorizer import AclAuthorizer, AllowAll, authorized_o
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import Account, AclAdded, AclRemoved, ClusterState, Record
-from ottla.core.acls import CLUSTER_NAME, Acl, AclPermission, PatternType
-from ottla.core.authorization import Decision, Rule
+from ottla.core.security.acls import CLUSTER_NAME, Acl, AclPermission, PatternType
+from ottla.core.security.authorization import Decision, Rule
 
 ORDERS = Acl(
     ResourceType.TOPIC,

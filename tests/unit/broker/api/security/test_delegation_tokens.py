@@ -12,7 +12,7 @@ from broker.api.security.sasl.scram import ScramExchange
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import ClusterState, DelegationToken, DelegationTokenRemoved
 from ottla.core.clock import ManualClock
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 from tests.support.security.sasl import converse, scram_client
 
 CLOCK = ManualClock(timestamp_ms=0)

@@ -16,7 +16,7 @@ from broker.api.security.permissions import access_checks, may_do_all, permitted
 from broker.api.security.session import Session
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import AclAdded
-from ottla.core.acls import WILDCARD, Acl, AclPermission, PatternType
+from ottla.core.security.acls import WILDCARD, Acl, AclPermission, PatternType
 from ottla.protocol.api import api_spec
 from ottla.protocol.entities import EntityType, entities
 from ottla.protocol.generation.schema import MessageSchema, Structure

@@ -4,7 +4,7 @@ import pytest
 
 from broker.api.security.session import Session
 from broker.api.security.visible_topics import VisibleTopics
-from ottla.core.problems import named
+from ottla.core.health.problems import named
 
 
 @pytest.mark.parametrize(

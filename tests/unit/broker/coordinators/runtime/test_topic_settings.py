@@ -12,9 +12,9 @@ from broker.coordinators.runtime.topic_settings import (
 )
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ALL_BROKERS, BROKER, TOPIC
-from ottla.core.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.topic_configs import topic_configs_fault
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.topic_configs import topic_configs_fault
 from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop
 

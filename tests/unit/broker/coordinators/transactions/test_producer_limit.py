@@ -11,7 +11,7 @@ from broker.coordinators.transactions.settings import TransactionSettings
 from broker.http.metrics.replicas import producer_families
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from ottla.record.batch import read_header
 from ottla.record.build import build_batch
 from storage.producers.state import ProducerState

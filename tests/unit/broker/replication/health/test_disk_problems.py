@@ -3,7 +3,7 @@ from __future__ import annotations
 import errno
 
 from broker.replication.health.replica_health import disk_problems
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from storage.config import LogConfig
 from storage.log.retention import Hold
 from tests.support.storage.disk import TOPIC_ID, Disk, fill

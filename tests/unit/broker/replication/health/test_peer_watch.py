@@ -15,7 +15,7 @@ from broker.replication.settings import ReplicationSettings
 from broker.replication.state.progress import BrokerView
 from controller.metadata.rules import RULES_FEATURE
 from controller.metadata.state import BrokerRegistration
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from tests.unit.broker.replication.replication_support import BROKERS, TOPIC_ID, Host, fill
 
 SETTINGS = ReplicationSettings(1, "cluster")

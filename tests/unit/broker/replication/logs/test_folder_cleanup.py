@@ -18,8 +18,8 @@ from broker.replication.manager import ReplicaManager
 from broker.replication.settings import ReplicationSettings
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
-from ottla.core.deleted_topics import deleted_name
-from ottla.core.problems import ProblemKind
+from ottla.core.extensions.deleted_topics import deleted_name
+from ottla.core.health.problems import ProblemKind
 from storage.directories.directory import StopState
 from storage.log.log import Log
 from tests.support.broker.replica_manager import Controller

@@ -14,7 +14,7 @@ from broker.replication.logs.log_state import LogState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.core.clock import ManualClock
-from ottla.core.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind
 from storage.checkpoints.cache import MemoryStore
 from storage.config import LogConfig
 from storage.log.log import Log

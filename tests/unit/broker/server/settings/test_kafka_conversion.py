@@ -11,7 +11,7 @@ from broker.server.settings.kafka.report import report
 from broker.server.settings.kafka.variables import properties_of
 from broker.server.settings.loading import load_node_settings
 from ottla.core.errors import ConfigError
-from ottla.core.properties import parse_properties
+from ottla.core.text.properties import parse_properties
 
 DEFAULTS = {"node.id": "1", "cluster.id": "AAAAAAAAAAAAAAAAAAAAAQ"}
 MAP = "listener.security.protocol.map"

@@ -7,10 +7,10 @@ import pytest
 from broker.common.settings.declared import declared
 from broker.server.settings import NodeSettings
 from broker.server.settings.loading import load_node_settings
-from ottla.core.broker_configs import CLUSTER_WIDE_ONLY, DYNAMIC_BROKER_CONFIGS
-from ottla.core.config_spec import ConfigType
+from ottla.core.configs.broker_configs import CLUSTER_WIDE_ONLY, DYNAMIC_BROKER_CONFIGS
+from ottla.core.configs.config_spec import ConfigType
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.errors import ConfigError
-from ottla.core.topic_configs import TOPIC_CONFIGS
 from storage.config import LogConfig
 from storage.setting_fields import UpdateMode, environment_name
 from tests.support.broker.node_settings import node_settings

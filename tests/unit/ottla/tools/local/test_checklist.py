@@ -7,7 +7,7 @@ import pytest
 
 from broker.common.settings.declared import declared
 from broker.server.settings import NodeSettings
-from ottla.core.host import HostReport
+from ottla.core.health.host import HostReport
 from ottla.tools.local.checklist import CHECKS, UNCLEAN, lacks_required, with_checklist
 from ottla.tools.local.doctor import BrokerPlace, ClusterFacts, NodeFacts, PartitionFacts, diagnose
 from tests.support.paths import ROOT

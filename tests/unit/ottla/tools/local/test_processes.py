@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.core import operating_system
+from ottla.core.system import operating_system
 from ottla.tools.local.processes import (
     NodeProcess,
     ProcessIdentity,

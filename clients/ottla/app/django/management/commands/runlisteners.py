@@ -9,7 +9,7 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 
 from ottla.app.application import App
-from ottla.core.logs import FORMATS, LEVELS
+from ottla.core.system.logs import FORMATS, LEVELS
 
 _OPTIONS = ("stop_timeout", "metrics_port", "metrics_host", "log_level", "log_format")
 

@@ -10,7 +10,7 @@ from broker.api.security.sasl.credentials import Credentials, Derivations
 from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Proof
 from broker.api.security.sasl.plain import PlainExchange
 from broker.control.metadata_cache import MetadataCache
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 from tests.support.security.sasl import metadata
 
 

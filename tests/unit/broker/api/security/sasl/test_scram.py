@@ -15,7 +15,7 @@ from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck,
 from broker.api.security.sasl.scram import ScramExchange
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import ScramCredentialChanged
-from ottla.core.scram import ScramCredential, ScramMechanism
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from tests.support.security.sasl import converse, credential, credentials, metadata, scram_client
 
 SHA_256, SHA_512 = ScramMechanism

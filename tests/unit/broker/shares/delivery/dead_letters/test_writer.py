@@ -9,8 +9,8 @@ from broker.replication.leader.record_deletion import delete_before
 from broker.shares.delivery.settings import DeadLetterSettings
 from broker.shares.state.interfaces import DeadLetterCause, ShareKey
 from controller.metadata.state import GROUP, ConfigsChanged
+from ottla.core.configs.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
 from ottla.core.errors import ProtocolError
-from ottla.core.group_configs import DEAD_LETTER_COPY_RECORD_ENABLE, DEAD_LETTER_TOPIC_NAME
 from ottla.record.batch import Record, iter_headers, iter_records
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression

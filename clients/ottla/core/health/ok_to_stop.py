@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ottla.core.problems import named
+from ottla.core.health.problems import named
 
 VOTER_SILENT_MS_MAX: Final = 1_000
 VOTER_LAG_MAX: Final = 100

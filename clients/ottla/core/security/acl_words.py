@@ -17,7 +17,7 @@ from dataclasses import replace
 from ipaddress import ip_network
 from typing import Any, Final, NamedTuple
 
-from ottla.core.acls import (
+from ottla.core.security.acls import (
     CLUSTER_NAME,
     SUPPORTED_OPERATIONS,
     WILDCARD,

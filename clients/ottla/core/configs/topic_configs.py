@@ -14,7 +14,7 @@ from dataclasses import KW_ONLY, dataclass
 from enum import Enum, auto
 from typing import Final
 
-from ottla.core.config_spec import (
+from ottla.core.configs.config_spec import (
     LONG_MAX,
     ConfigSpec,
     ConfigType,

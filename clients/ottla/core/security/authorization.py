@@ -35,7 +35,7 @@ from enum import Enum
 from ipaddress import IPv6Address, ip_address
 from typing import Final, TypeAlias, TypeVar
 
-from ottla.core.acls import (
+from ottla.core.security.acls import (
     GROUP_PREFIX,
     WILDCARD,
     Acl,

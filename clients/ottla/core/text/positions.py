@@ -24,7 +24,7 @@ from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Final, Literal
 
 from ottla.core.errors import ConfigError
-from ottla.core.units import parse_duration_ms
+from ottla.core.text.units import parse_duration_ms
 
 TIME_FORMS: Final = (
     "2026-01-31 12:00 (UTC), 2026-01-31T12:00:00+01:00, yesterday 14:00, -2h, or milliseconds "

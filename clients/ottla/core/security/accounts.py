@@ -21,7 +21,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Final
 
 from ottla.core.errors import DecodeError
-from ottla.core.scram import ScramMechanism
+from ottla.core.security.scram import ScramMechanism
 
 USERS: Final = "/users/"
 JOIN: Final = "ottla.user.join"

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from ottla.core.units import parse_duration_ms, parse_size
+from ottla.core.text.units import parse_duration_ms, parse_size
 
 _UNITS: Final = {"ms": "milliseconds", "seconds": "seconds", "minutes": "minutes", "bytes": "bytes"}
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from ottla.core.config_spec import (
+from ottla.core.configs.config_spec import (
     LONG_MAX,
     ConfigSpec,
     ConfigType,

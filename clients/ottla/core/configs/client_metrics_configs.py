@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from ottla.core.config_spec import ConfigSpec, int_config, list_config, shown, split_list
+from ottla.core.configs.config_spec import ConfigSpec, int_config, list_config, shown, split_list
 
 METRICS: Final = "metrics"
 INTERVAL_MS: Final = "interval.ms"

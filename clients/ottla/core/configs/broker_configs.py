@@ -17,7 +17,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from ottla.core.config_spec import (
+from ottla.core.configs.config_spec import (
     INT_MAX,
     LONG_MAX,
     ConfigSpec,
@@ -28,7 +28,7 @@ from ottla.core.config_spec import (
     long_config,
     shown,
 )
-from ottla.core.topic_configs import TOPIC_CONFIGS, topic_configs_fault, topic_defaults
+from ottla.core.configs.topic_configs import TOPIC_CONFIGS, topic_configs_fault, topic_defaults
 
 _HOST_LIMIT: Final = re.compile(
     r"(?:\[(?P<bracketed>[\w.:%-]+)\]|(?P<host>[\w.-]+|[\w.%-]*:[\w.%-]*:[\w.:%-]*))"

@@ -30,7 +30,7 @@ from collections.abc import Mapping
 from io import TextIOWrapper
 from typing import Any
 
-from ottla.core.redaction import without_secrets
+from ottla.core.text.redaction import without_secrets
 
 LEVELS = ("debug", "info", "warning", "error")
 FORMATS = ("text", "json")

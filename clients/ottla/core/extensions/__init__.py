@@ -1,0 +1,1 @@
+"""How Kafka's requests reach the features that only Ottla has."""

@@ -1,0 +1,1 @@
+"""What nodes report about their health, and the rules that evaluate it."""

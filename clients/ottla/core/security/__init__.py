@@ -1,0 +1,1 @@
+"""Users, their credentials, their rights and their quotas."""

@@ -1,0 +1,1 @@
+"""Access to the operating system: processes, private files and logging."""

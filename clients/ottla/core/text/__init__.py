@@ -1,0 +1,1 @@
+"""Parses and formats the text that users write and read."""
