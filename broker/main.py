@@ -307,7 +307,7 @@ def _first_users(
 ) -> Sequence[metadata_pb2.ScramCredentialRecord]:
     """Read the password only when a folder is prepared: the file may be gone at later starts."""
     from controller.quorum.first_users import new_user
-    from ottla.client.cluster_settings import read_secret
+    from ottla.client.settings.cluster_settings import read_secret
 
     if not name or not password_file:
         raise ConfigError(

@@ -285,7 +285,7 @@ def replay(
     """
     from ottla.cli import common
     from ottla.client.producer import Producer
-    from ottla.client.target import find_target
+    from ottla.client.settings.target import find_target
     from storage.inspection.committed import committed_records
     from storage.inspection.dump import DumpError
     from storage.vfs import OsVfs

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final, get_args
 
 from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
-from ottla.client.cluster import parse_bootstrap
+from ottla.client.connections.cluster import parse_bootstrap
 from ottla.client.security import TOKEN_MECHANISM, Mechanism
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.mirror import Link, LinkRequest, SourceSecurity

@@ -19,8 +19,8 @@ from broker.mirror.syncing.topics import mirroring, new_mirrors
 from controller.decisions.mirror_commands import check_link, delete_link
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
-from ottla.client import mirror
-from ottla.client.cluster import Cluster
+from ottla.client.administration import mirror
+from ottla.client.connections.cluster import Cluster
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.health.problems import named

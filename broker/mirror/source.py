@@ -20,8 +20,10 @@ from pathlib import Path
 from struct import Struct
 from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar, cast
 
-from ottla.client.cluster import Cluster, describe_topic
-from ottla.client.connection import Connection
+from ottla.client.connections.cluster import Cluster, describe_topic
+from ottla.client.connections.connection import Connection
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.consuming.offsets import list_offsets
 from ottla.client.errors import (
     AuthenticationError,
     ClientError,
@@ -30,10 +32,8 @@ from ottla.client.errors import (
     protocol_error,
     sentence,
 )
-from ottla.client.leaders import TopicPartition
 from ottla.client.model import IsolationLevel, OffsetSpec, TopicDescription
 from ottla.client.network import CLOSED, SocketNetwork, SocketTransport
-from ottla.client.offsets import list_offsets
 from ottla.client.options import ClientOptions
 from ottla.client.security import Mechanism, Security, client_context
 from ottla.core.addresses import Address

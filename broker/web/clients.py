@@ -14,8 +14,8 @@ from broker.http.site.messages import THIS_BROKER, Forward
 from broker.http.site.problems import Problem
 from broker.web.exchange import Exchange
 from ottla.client.admin import Admin
-from ottla.client.cluster import Cluster
-from ottla.client.connection import Connection
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.connection import Connection
 from ottla.client.network import Transport
 from ottla.client.options import ClientOptions
 from ottla.core.addresses import Address

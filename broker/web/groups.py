@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from broker.http.site.problems import Problem
 from broker.web.user_request import UserRequest
-from ottla.client.group_lag import ResetTarget, logs_of, plan_reset
-from ottla.client.group_progress import Positions, Progress, positions_of, progress_of
-from ottla.client.leaders import TopicPartition
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.inspection.group_lag import ResetTarget, logs_of, plan_reset
+from ottla.client.inspection.group_progress import Positions, Progress, positions_of, progress_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.text.positions import Position, check_offset, parse_partitions, parse_position

@@ -18,7 +18,7 @@ from broker.web.clients import (
     NodeNetwork,
 )
 from broker.web.exchange import Exchange
-from ottla.client.leaders import TopicPartition
+from ottla.client.connections.leaders import TopicPartition
 from ottla.client.model import TopicDescription
 from ottla.client.options import ClientOptions
 from ottla.core.errors import ErrorCode, ProtocolError

@@ -10,7 +10,7 @@ import pytest
 
 from ottla.client import Admin
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
-from ottla.client.connection import Address, Connection
+from ottla.client.connections.connection import Address, Connection
 from ottla.client.options import ClientOptions
 from ottla.protocol.api import ApiKey
 from ottla.protocol.generation.schema import Versions, parse_schemas

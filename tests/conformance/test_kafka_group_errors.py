@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from ottla.client import Admin
-from ottla.client.connection import Address, Connection
+from ottla.client.connections.connection import Address, Connection
 from ottla.client.options import ClientOptions
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from ottla.client.admin import Admin
-from ottla.client.connection import Connection
+from ottla.client.connections.connection import Connection
 from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.addresses import Address

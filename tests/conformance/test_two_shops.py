@@ -15,7 +15,7 @@ from importlib import import_module
 import pytest
 
 from ottla.client import Admin, ClientOptions
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.reader import Reader
 from ottla.testing import Cluster

@@ -9,7 +9,7 @@ from typing import Final
 from broker.api.network.suites import EVERY_SUITE, restrict
 from broker.common.certificates import shake_hands
 from broker.common.peers import CheckedContext, Revocations
-from ottla.client.pem_files import pair_fault
+from ottla.client.settings.pem_files import pair_fault
 from ottla.core.errors import ConfigError
 
 _VERIFY: Final = {

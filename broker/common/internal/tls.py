@@ -22,7 +22,7 @@ from broker.common.certificates import (
 from broker.common.internal.settings import NodeTlsSettings, OwnNode
 from broker.common.peers import CheckedContext, Revocations
 from controller.quorum.tls import PemContents, QuorumTls
-from ottla.client.pem_files import pair_fault
+from ottla.client.settings.pem_files import pair_fault
 from ottla.core.certificates.names import identity
 from ottla.core.errors import ConfigError
 

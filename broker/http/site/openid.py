@@ -34,8 +34,8 @@ from broker.api.security.sasl.key_sets import BYTES_MAX, USER_AGENT
 from broker.api.security.sasl.settings import OAuthSettings
 from broker.common.settings.node import SignOnSettings
 from broker.server.settings.exposure import is_protected
-from ottla.client.cluster_settings import read_secret
 from ottla.client.security import client_context
+from ottla.client.settings.cluster_settings import read_secret
 from ottla.core.errors import ConfigError
 
 SECONDS_MAX: Final = 5.0

@@ -39,9 +39,9 @@ from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
 from ottla.record.batch import LENGTH_OVERHEAD
 
 if TYPE_CHECKING:
-    from ottla.client.cluster import Cluster
-    from ottla.client.connection import Connection
-    from ottla.client.leaders import TopicPartition
+    from ottla.client.connections.cluster import Cluster
+    from ottla.client.connections.connection import Connection
+    from ottla.client.connections.leaders import TopicPartition
     from ottla.core.clock import Clock
 
 RESPONSE_BYTES_MAX: Final = 8 << 20

@@ -20,7 +20,7 @@ from broker.mirror.syncing import topics
 from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import TOPIC
-from ottla.client.leaders import TopicPartition
+from ottla.client.connections.leaders import TopicPartition
 from ottla.client.model import OffsetSpec, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import Action, Comparison, RecordComparison, RecordRange, Selection

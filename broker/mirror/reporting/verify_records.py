@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final
 from broker.mirror.copying.batches import fill_gap
 from broker.mirror.copying.comparison import compare
 from broker.mirror.copying.partition_copy import read_local
+from ottla.client.connections.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
+from ottla.client.consuming.fetcher import fetch_request
 from ottla.client.errors import check_code
-from ottla.client.fetcher import fetch_request
-from ottla.client.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.client.model import OffsetSpec
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.mirror import RecordComparison, RecordRange
@@ -24,7 +24,7 @@ from ottla.protocol.parts import RecordsSource
 if TYPE_CHECKING:
     from broker.mirror.source import Source
     from broker.replication.partition import Partition
-    from ottla.client.cluster import Cluster
+    from ottla.client.connections.cluster import Cluster
 
 STEP_MS: Final = 1_000
 READ_BYTES: Final = 1 << 20

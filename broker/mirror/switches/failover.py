@@ -28,7 +28,7 @@ from broker.mirror.switches.tails import PRODUCERS_MAX, Faults, Tail, Tails, sen
 from broker.mirror.syncing.topics import local_defaults
 from controller.metadata.mirror_state import MirroredTopic, MirrorState
 from controller.metadata.state import TOPIC
-from ottla.client.leaders import TopicPartition
+from ottla.client.connections.leaders import TopicPartition
 from ottla.core.health.problems import named
 from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
 from ottla.core.slicing import paced

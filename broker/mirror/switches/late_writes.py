@@ -18,10 +18,10 @@ from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
 from broker.mirror.switches.switch_state import chosen, promoted
 from broker.mirror.syncing.topics import is_selected
 from controller.metadata.mirror_state import MirrorLink
-from ottla.client import mirror
-from ottla.client.cluster import Cluster
-from ottla.client.leaders import TopicPartition
-from ottla.client.log_ends import bounds_of
+from ottla.client.administration import mirror
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.inspection.log_ends import bounds_of
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.mirror import Action, Selection

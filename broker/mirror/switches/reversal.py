@@ -29,11 +29,11 @@ from broker.mirror.syncing.topics import is_selected, new_mirrors, read_settings
 from controller.decisions.mirror_commands import check_link
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from controller.metadata.state import INTERNAL_TOPICS, ClusterState
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.consuming.offsets import list_offsets
 from ottla.client.errors import sentence
-from ottla.client.leaders import TopicPartition
 from ottla.client.model import IsolationLevel, OffsetSpec, TopicDescription
-from ottla.client.offsets import list_offsets
 from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ErrorCode
 from ottla.core.health.problems import named

@@ -13,7 +13,7 @@ from broker.archive.notes import listed
 from broker.mirror.source import Source, SourceTopics
 from broker.mirror.syncing.source_groups import SourceGroups, read_groups
 from controller.metadata.mirror_state import MirrorLink
-from ottla.client.leaders import TopicPartition
+from ottla.client.connections.leaders import TopicPartition
 from ottla.client.model import IsolationLevel
 from ottla.core.health.problems import named
 from ottla.core.mirror import SourceClient

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.replication.leader.copied_batches import abort_open_transactions
 from controller.metadata.mirror_state import MirroredTopic
-from ottla.client.leaders import TopicPartition
+from ottla.client.connections.leaders import TopicPartition
 from ottla.core.backup import from_json
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import named

@@ -14,12 +14,12 @@ from typing import Final, Generic, TypeVar
 
 from broker.mirror.source import SourceError, read_topics
 from broker.mirror.syncing.source_groups import list_groups
-from ottla.client.cluster import Cluster
-from ottla.client.connection import Connection
-from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.administration.group_admin import describe_at
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.connection import Connection
+from ottla.client.connections.coordinator import GroupCoordinatorLink
+from ottla.client.connections.leaders import TopicPartition
 from ottla.client.errors import ClientError
-from ottla.client.group_admin import describe_at
-from ottla.client.leaders import TopicPartition
 from ottla.client.model import IDLE_GROUP_STATES
 from ottla.client.transactions import ActiveProducer, describe_producers, list_transactions
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError

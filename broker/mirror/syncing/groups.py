@@ -22,8 +22,8 @@ from broker.mirror.syncing.topics import is_recreated, mirroring
 from broker.replication.remote_ends import PARTITIONS_MAX
 from broker.shares.state.interfaces import ShareKey, ShareState
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink
+from ottla.client.connections.leaders import TopicPartition
 from ottla.client.errors import sentence
-from ottla.client.leaders import TopicPartition
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 

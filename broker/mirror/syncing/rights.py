@@ -28,10 +28,10 @@ from broker.archive.notes import Notes
 from broker.mirror.source import Source, SourceError, lacks_right
 from controller.metadata.mirror_state import MirrorLink, MirrorState
 from controller.metadata.state import INTERNAL_TOPICS, ClusterState
-from ottla.client.acls import describe_acls
-from ottla.client.cluster import Cluster
+from ottla.client.administration.acls import describe_acls
+from ottla.client.administration.users import describe_users
+from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import UnsupportedApiError
-from ottla.client.users import describe_users
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import (
     GROUP_PREFIX,

@@ -21,10 +21,10 @@ from broker.mirror.syncing.rights import sync_rights
 from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
 from broker.mirror.syncing.topics import TopicPlan, TopicSync, mirroring, unreadable
 from controller.metadata.mirror_state import MirrorLink
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import TopicPartition
 from ottla.client.errors import ConnectionLostError, sentence
-from ottla.client.leaders import TopicPartition
-from ottla.client.log_ends import bounds_of
+from ottla.client.inspection.log_ends import bounds_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import SourceClient
 from ottla.core.slicing import run_coroutine

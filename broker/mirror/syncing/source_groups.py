@@ -12,9 +12,11 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from broker.mirror.source import lacks_right, read_topics
-from ottla.client.acls import describe_acls
-from ottla.client.cluster import Cluster
-from ottla.client.connection import Connection, Pending
+from ottla.client.administration.acls import describe_acls
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.connection import Connection, Pending
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.consuming.offsets import list_offsets
 from ottla.client.errors import (
     ClientError,
     UnsupportedApiError,
@@ -22,9 +24,7 @@ from ottla.client.errors import (
     protocol_error,
     sentence,
 )
-from ottla.client.leaders import TopicPartition
 from ottla.client.model import IsolationLevel, OffsetSpec
-from ottla.client.offsets import list_offsets
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import AclFilter, ResourceType
 from ottla.protocol.api import ApiKey

@@ -17,8 +17,8 @@ from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
 from broker.mirror.status import DELETED
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
-from ottla.client.cluster import Cluster
 from ottla.client.configs import ResourceKind
+from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import protocol_error, sentence
 from ottla.client.model import TopicDescription
 from ottla.core.configs.topic_configs import (

@@ -16,7 +16,7 @@ from controller.metadata.state import ScramCredentialChanged
 from controller.quorum.first_users import new_user
 from ottla.cli.folder import existing_cluster
 from ottla.cli.output import note
-from ottla.client.cluster_settings import read_secret
+from ottla.client.settings.cluster_settings import read_secret
 from ottla.core.errors import ConfigError
 from ottla.core.security.scram import ScramMechanism
 from ottla.tools.local.plan import ADMINISTRATOR, to_toml

@@ -155,7 +155,7 @@ def _check_sign_on(settings: NodeSettings) -> Iterator[str]:
     if sign_on.client_secret_file:
         if sign_on.client_secret:
             raise ConfigError("set http.oidc.client.secret or its .file, but not both")
-        from ottla.client.cluster_settings import read_secret
+        from ottla.client.settings.cluster_settings import read_secret
 
         warnings: list[str] = []
         try:

@@ -12,7 +12,7 @@ from msgspec import UNSET, Meta, Raw, Struct, UnsetType, field
 from broker.web.api.models import Format, Isolation, Limit, Record, Request, StoredHeader, Wait
 from broker.web.api.operation import EVENTS, Call, Operation
 from broker.web.records.reading import Reader, decoder_for
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.model import ISOLATION_LEVELS
 from ottla.core.text.positions import cursor_text, parse_partitions
 from ottla.record.json_format import bytes_field

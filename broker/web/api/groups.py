@@ -10,7 +10,7 @@ from msgspec import Meta, Struct
 from broker.web.api.models import After, Index, Limit, Name, Request
 from broker.web.api.operation import Call, Operation
 from broker.web.groups import GroupView
-from ottla.client.group_progress import Cause, Progress, total_lag
+from ottla.client.inspection.group_progress import Cause, Progress, total_lag
 
 
 class GroupListing(Request):

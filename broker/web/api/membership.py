@@ -8,9 +8,9 @@ from typing import Final
 
 from broker.http.site.problems import Problem
 from broker.web.user_request import UserRequest
-from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.connections.coordinator import GroupCoordinatorLink
+from ottla.client.connections.leaders import TopicPartition, indexes_by_topic
 from ottla.client.errors import UnsupportedApiError
-from ottla.client.leaders import TopicPartition, indexes_by_topic
 from ottla.core.errors import ErrorCode
 from ottla.core.identifiers import Uuid
 from ottla.protocol.api import ApiKey

@@ -24,8 +24,8 @@ from broker.web.api.models import (
 from broker.web.api.operation import Call, Operation
 from broker.web.records.reading import Reader
 from broker.web.user_request import UserRequest
-from ottla.client.coordinator import GroupCoordinatorLink
-from ottla.client.groups import read_committed_offsets
+from ottla.client.connections.coordinator import GroupCoordinatorLink
+from ottla.client.consuming.groups import read_committed_offsets
 from ottla.client.model import ISOLATION_LEVELS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import Operation as Right

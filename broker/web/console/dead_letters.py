@@ -11,7 +11,7 @@ from broker.http.site.messages import THIS_BROKER
 from broker.http.site.problems import EXPECTED, Problem, problem_of
 from broker.web.console.listing import CONDITIONS, Listing
 from broker.web.console.page import Page, PageRequest, View, link
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.headers import retry_group, source_topic

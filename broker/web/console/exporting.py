@@ -13,7 +13,7 @@ from broker.http.site.problems import Problem
 from broker.web.console.listing import Listing
 from broker.web.console.page import Download, Page, PageRequest, link
 from broker.web.exchange import Capacity
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import time_text
 from ottla.record.json_format import json_line, record_json
 from ottla.tools.search import Decoder, Scan

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from broker.http.site.samples import Sample
-from ottla.client.group_progress import Progress, total_lag
-from ottla.client.leaders import TopicPartition
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.inspection.group_progress import Progress, total_lag
 from ottla.core.health.lag import age_text
 
 STUCK_SECONDS: Final = 12.0

@@ -17,7 +17,7 @@ from broker.web.console.group_watch import Watches, trend_text
 from broker.web.console.overview import plot
 from broker.web.console.page import Page, PageRequest, Redirect, View, link
 from broker.web.groups import GroupView
-from ottla.client.group_progress import CAUSES, total_lag
+from ottla.client.inspection.group_progress import CAUSES, total_lag
 from ottla.core.health.lag import age_text
 from ottla.core.security.acls import Operation, ResourceType
 

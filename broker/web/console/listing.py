@@ -12,7 +12,7 @@ from broker.web.console.columns import parse_columns
 from broker.web.console.page import PageRequest, number
 from broker.web.console.rows import Rows
 from broker.web.records.reading import Reader, decoder_for
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.model import IsolationLevel
 from ottla.core.text.positions import Position, cursor_text, parse_partitions
 from ottla.tools.search import Filter, Scan

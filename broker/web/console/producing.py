@@ -18,7 +18,7 @@ from broker.web.console.listing import Listing
 from broker.web.console.page import Page, PageRequest, Redirect, View, link, number
 from broker.web.records.schemas import encode, encoder_for, version_to_produce
 from broker.web.records.writing import NewRecord
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.headers import Header

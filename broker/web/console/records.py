@@ -11,7 +11,7 @@ from broker.web.console.listing import Listing
 from broker.web.console.page import Download, Page, PageRequest, View, link
 from broker.web.console.rows import Row
 from broker.web.records.reading import BATCH_BYTES_MAX
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import cursor_text
 
 LIVE_RECORDS: Final = 20

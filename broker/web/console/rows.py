@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final
 
 from broker.web.console.marking import LINE_CHARACTERS, VISIBLE_CHARACTERS, Text, excerpt, pieces_of
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.schemas.formats import WithBranches
 from ottla.tools.search import Filter, Shown
 from ottla.tools.search.conditions import Part

@@ -11,7 +11,7 @@ from typing import Final
 from broker.web.clients import OPERATION_MS_MAX
 from broker.web.records.schemas import UserSchemas
 from broker.web.user_request import UserRequest
-from ottla.client.fetcher import ConsumerRecord, Fetcher
+from ottla.client.consuming.fetcher import ConsumerRecord, Fetcher
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.text.positions import Position, parse_position

@@ -14,9 +14,9 @@ from typing import Final
 
 from broker.http.site.problems import Problem, problem_of
 from broker.web.user_request import UserRequest
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import partition_subject
 from ottla.client.errors import DeadlineError, protocol_error
-from ottla.client.leaders import partition_subject
 from ottla.client.model import TopicDescription
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.hashing import partition_for_key

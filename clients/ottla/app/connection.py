@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ottla.app.log import RepeatFilter
-from ottla.client import target
-from ottla.client.cluster_settings import ClusterSettings, from_variables, read_secret
 from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
+from ottla.client.settings import target
+from ottla.client.settings.cluster_settings import ClusterSettings, from_variables, read_secret
 from ottla.core.errors import ConfigError
 
 logger = logging.getLogger("ottla.app")

@@ -25,7 +25,7 @@ from ottla.cli.safeguards import (
     is_executed,
     must_ask,
 )
-from ottla.client.target import Target, find_target
+from ottla.client.settings.target import Target, find_target
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 
 if TYPE_CHECKING:
@@ -180,7 +180,7 @@ def read_file(file: Path, *, needs_passwords: bool) -> Declaration:
 
 def apply_at_start(wanted: Declaration, target: Target, *, quiet: bool) -> bool:
     """Apply a file to the cluster of `ottla up`. Report a failure, and return False for it."""
-    from ottla.client.registry_address import find_registry
+    from ottla.client.administration.registry_address import find_registry
     from ottla.tools.apply.execution import Applier
     from ottla.tools.apply.planner import Options
 

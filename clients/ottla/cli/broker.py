@@ -37,8 +37,8 @@ def list_brokers(bootstrap: BootstrapOption = None, json_output: JsonOption = Fa
       ottla broker list
     """
     from ottla.cli.cluster_layout import layout_of
-    from ottla.client.connection import Address
-    from ottla.client.demotion import demoted_brokers
+    from ottla.client.connections.connection import Address
+    from ottla.client.inspection.demotion import demoted_brokers
     from ottla.core.text.units import bytes_text
 
     with common.admin(bootstrap) as admin:
@@ -107,7 +107,7 @@ def describe(
       ottla broker describe 2
     """
     from ottla.cli.cluster_layout import layout_of
-    from ottla.client.demotion import demoted_brokers
+    from ottla.client.inspection.demotion import demoted_brokers
     from ottla.core.text.units import bytes_text
 
     with common.admin(bootstrap) as admin:
@@ -221,7 +221,7 @@ def _set_demoted(
     broker_id: int, bootstrap: str | None, *, demoted: bool, execute: bool, json_output: bool
 ) -> None:
     """Demote or promote a broker, and show the partitions that it leads afterwards."""
-    from ottla.client.demotion import demoted_brokers, set_demoted
+    from ottla.client.inspection.demotion import demoted_brokers, set_demoted
 
     with common.admin(bootstrap) as admin:
         set_demoted(admin, broker_id, demoted=demoted, validate_only=not execute)

@@ -23,7 +23,7 @@ from ottla.core.text.units import offset_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.client.expiry import Expiry
+    from ottla.client.inspection.expiry import Expiry
 
 _TOPICS_SHOWN_MAX: Final = 20
 _POLLS_MAX: Final = 75
@@ -45,7 +45,7 @@ def confirm(
     If that clock is wrong, this deletes records too early. The command first lists what expires.
     '--dry-run' shows only that list and the clock's time.
     """
-    from ottla.client.expiry import Expiry, expiry_at
+    from ottla.client.inspection.expiry import Expiry, expiry_at
 
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:

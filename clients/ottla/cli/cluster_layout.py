@@ -97,7 +97,7 @@ class ClusterLayout:
 
 def layout_of(admin: Admin) -> ClusterLayout:
     """Request the current state from the cluster."""
-    from ottla.client.demotion import brokers_with_flag
+    from ottla.client.inspection.demotion import brokers_with_flag
     from ottla.core.configs.broker_configs import DRAINED
 
     described = admin.describe_cluster()

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from ottla.client.target import DEFAULT_BOOTSTRAP, Target, find_target
-from ottla.client.target import DEFAULT_FOLDER as DEFAULT_FOLDER
-from ottla.client.target import STATE_FILE as STATE_FILE
+from ottla.client.settings.target import DEFAULT_BOOTSTRAP, Target, find_target
+from ottla.client.settings.target import DEFAULT_FOLDER as DEFAULT_FOLDER
+from ottla.client.settings.target import STATE_FILE as STATE_FILE
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -64,6 +64,6 @@ def resolve_bootstrap(given: str | None) -> str:
 
 def tls_context() -> SSLContext | None:
     """The TLS context that the variables describe, for programs that were written for 0.1.0."""
-    from ottla.client.cluster_settings import _tls_context, from_variables
+    from ottla.client.settings.cluster_settings import _tls_context, from_variables
 
     return _tls_context(from_variables(os.environ))

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 import typer
 
 from ottla.cli import next_steps
-from ottla.client import target
+from ottla.client.settings import target
 
 if TYPE_CHECKING:
-    from ottla.client.cluster_settings import ClusterSettings
+    from ottla.client.settings.cluster_settings import ClusterSettings
 
 PANEL: Final = "Connection"
 _SHOWN: Final = "cluster"

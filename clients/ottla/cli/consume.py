@@ -21,13 +21,13 @@ from ottla.cli.exclusive import exclude
 from ottla.cli.output import note
 from ottla.cli.record_output import RecordPrinter
 from ottla.cli.registry import RegistryOption
-from ottla.client.target import Target, find_target
+from ottla.client.settings.target import Target, find_target
 from ottla.core.text.positions import Position, parse_position
 from ottla.core.text.text_files import read_text_file
 from ottla.record.json_format import record_json as record_json
 
 if TYPE_CHECKING:
-    from ottla.client.cluster import Cluster
+    from ottla.client.connections.cluster import Cluster
     from ottla.client.model import Isolation
     from ottla.tools.search import Decoder, Filter
 
@@ -254,7 +254,7 @@ def consume(
 
       ottla consume transfers --from-beginning --isolation read_committed
     """
-    from ottla.client.cluster import Cluster
+    from ottla.client.connections.cluster import Cluster
 
     if share is not None:
         _check_share_options(share, group, from_beginning=from_beginning, isolation=isolation)

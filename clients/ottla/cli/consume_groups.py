@@ -7,8 +7,8 @@ from ottla.cli.output import flush, note
 
 
 def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_end: bool) -> None:
+    from ottla.client.consuming.offsets import list_offsets
     from ottla.client.model import ISOLATION_LEVELS, OffsetSpec
-    from ottla.client.offsets import list_offsets
 
     with new_consumer(
         session, group, "earliest" if from_beginning or to_end else "latest"

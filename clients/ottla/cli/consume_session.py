@@ -10,10 +10,10 @@ from types import FrameType
 from typing import TYPE_CHECKING, TypeVar
 
 from ottla.cli.record_output import RecordPrinter
-from ottla.client.target import Target
+from ottla.client.settings.target import Target
 
 if TYPE_CHECKING:
-    from ottla.client.cluster import Cluster
+    from ottla.client.connections.cluster import Cluster
     from ottla.client.consumer import Consumer, Start
     from ottla.client.model import Isolation
     from ottla.tools.search import Filter

@@ -11,15 +11,15 @@ from ottla.cli import common, units
 from ottla.cli.common import BootstrapOption, JsonOption
 from ottla.cli.output import note
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
-from ottla.client.target import find_target
+from ottla.client.settings.target import find_target
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.dead_letters.headers import retry_group, source_topic
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from ottla.client.fetcher import ConsumerRecord
-    from ottla.client.leaders import TopicPartition
+    from ottla.client.connections.leaders import TopicPartition
+    from ottla.client.consuming.fetcher import ConsumerRecord
     from ottla.dead_letters.progress import Progress
     from ottla.dead_letters.reader import Reader
 

@@ -12,8 +12,8 @@ from itertools import islice
 from typing import Any
 
 from ottla.cli.output import print_table, say
-from ottla.client.fetcher import ConsumerRecord
-from ottla.client.leaders import TopicPartition
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.dead_letters.failure import Failure, read_failure
 from ottla.dead_letters.progress import Progress
 from ottla.dead_letters.retry import Report, Selection

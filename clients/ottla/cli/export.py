@@ -10,7 +10,7 @@ from ottla.cli import common
 from ottla.cli.common import BootstrapOption, JsonOption
 from ottla.cli.output import flush, note, print_json, write
 from ottla.cli.registry import RegistryOption, registry_of
-from ottla.client.target import find_target
+from ottla.client.settings.target import find_target
 from ottla.core.errors import OttlaError
 
 
@@ -37,7 +37,7 @@ def export(
 
       ottla export --only topics,schemas
     """
-    from ottla.client.registry_address import NoRegistryError
+    from ottla.client.administration.registry_address import NoRegistryError
     from ottla.schemas.client import RegistryError
     from ottla.tools.apply.model import SECTIONS
     from ottla.tools.apply.observer import forbidden_sections, observe

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from ottla.client.target import DEFAULT_FOLDER, STATE_FILE, Target, find_target
+from ottla.client.settings.target import DEFAULT_FOLDER, STATE_FILE, Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.system.operating_system import IS_POSIX
 

@@ -88,7 +88,7 @@ def list_(
 
       ottla group list --topic orders
     """
-    from ottla.client.group_progress import lags_of, positions_of_all, total_lag
+    from ottla.client.inspection.group_progress import lags_of, positions_of_all, total_lag
 
     wanted = _states(state or [])
     kinds = set(kind or ())

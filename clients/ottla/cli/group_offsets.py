@@ -12,13 +12,13 @@ from ottla.cli import common, next_steps, units
 from ottla.cli.common import BootstrapOption, JsonOption
 from ottla.cli.output import note, print_json, print_table, say, visible
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, foresee_refusal, is_executed
-from ottla.client.group_lag import ResetTarget, existing, logs_of, plan_reset
+from ottla.client.inspection.group_lag import ResetTarget, existing, logs_of, plan_reset
 from ottla.core.errors import ConfigError
 from ottla.core.text.positions import check_offset, parse_partitions
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.client.leaders import TopicPartition
+    from ottla.client.connections.leaders import TopicPartition
     from ottla.client.model import GroupDescription
 
 GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Id of the group.")]
@@ -279,7 +279,7 @@ def _reads_any(admin: Admin, group_id: str, topics: set[str]) -> str | None:
 
 
 def _refuse_hidden_topics(admin: Admin, group_id: str, *, is_share: bool) -> None:
-    from ottla.client.hidden import has_hidden_offsets
+    from ottla.client.administration.hidden import has_hidden_offsets
     from ottla.core.errors import ErrorCode, ProtocolError
 
     if has_hidden_offsets(admin.cluster, group_id, is_share=is_share):

@@ -17,7 +17,7 @@ from ottla.core.health.lag import age_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.client.group_progress import Progress
+    from ottla.client.inspection.group_progress import Progress
     from ottla.client.model import GroupDescription, GroupMember
 
 Row = dict[str, Any]
@@ -48,8 +48,8 @@ def describe(
 
       ottla group describe payments --json
     """
-    from ottla.client.group_progress import positions_of, progress_of, total_lag
-    from ottla.client.stalled_members import REMEDY, stalled_members
+    from ottla.client.inspection.group_progress import positions_of, progress_of, total_lag
+    from ottla.client.inspection.stalled_members import REMEDY, stalled_members
 
     with common.admin(bootstrap) as admin:
         found = admin.describe_group(group_id)
@@ -103,7 +103,7 @@ def lag_text(total: int | None, *, is_partial: bool) -> str:
 
 
 def _explain(progress: Sequence[Progress]) -> None:
-    from ottla.client.group_progress import CAUSES
+    from ottla.client.inspection.group_progress import CAUSES
 
     for cause, meaning in CAUSES.items():
         if any(row.cause == cause for row in progress):

@@ -94,7 +94,7 @@ def resume(
 
 
 def _set_paused(bootstrap: str | None, *, paused: bool, executed: bool, json_output: bool) -> None:
-    from ottla.client.demotion import set_flag
+    from ottla.client.inspection.demotion import set_flag
     from ottla.core.configs.broker_configs import HEALING_PAUSED
 
     with common.admin(bootstrap) as admin:

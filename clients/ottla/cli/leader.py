@@ -136,8 +136,8 @@ def _dry_run(
     json_output: bool,
 ) -> None:
     """Show the partitions that need an election. Kafka's request has no dry run of its own."""
-    from ottla.client.demotion import demoted_brokers
-    from ottla.client.hidden import has_hidden_topics
+    from ottla.client.administration.hidden import has_hidden_topics
+    from ottla.client.inspection.demotion import demoted_brokers
 
     with common.admin(bootstrap) as admin:
         if not topics and has_hidden_topics(admin.cluster):

@@ -18,7 +18,7 @@ from ottla.cli.mirror_switch import Name, OnlyTopics
 from ottla.cli.output import fail, note, print_json, say, suggest, visible
 from ottla.cli.progress import ProgressLine, bar
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
-from ottla.client.target import find_target, warn_once
+from ottla.client.settings.target import find_target, warn_once
 from ottla.core.errors import OttlaError
 from ottla.core.health.problems import named
 from ottla.core.mirror import STOPPED, Link, LinkPlan, LinkRequest, LinkStatus
@@ -157,7 +157,7 @@ def update(
 
       ottla mirror update old --from-password-file new-password
     """
-    from ottla.client.cluster_settings import read_secret
+    from ottla.client.settings.cluster_settings import read_secret
 
     executed = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 import typer
 
 from ottla.cli.output import visible
-from ottla.client.target import named_cluster, warn_once
+from ottla.client.settings.target import named_cluster, warn_once
 from ottla.core.errors import ConfigError
 from ottla.core.mirror import SourceSecurity
 
 if TYPE_CHECKING:
-    from ottla.client.cluster_settings import ClusterSettings
+    from ottla.client.settings.cluster_settings import ClusterSettings
 
 _PANEL: Final = "Source"
 _SCHEME: Final = re.compile(r"\b\w+://")
@@ -71,8 +71,8 @@ def source_of(
 ) -> tuple[str, SourceSecurity]:
     """The source's address, which may be empty, and its security. `options` precede the file or the
     named cluster. `target` is the address of the cluster that gets the link."""
-    from ottla.client.cluster_settings import merged
-    from ottla.client.kafka_properties import read_client_properties
+    from ottla.client.settings.cluster_settings import merged
+    from ottla.client.settings.kafka_properties import read_client_properties
 
     described, base = "", None
     if config and "cluster" in options:
@@ -96,7 +96,7 @@ def source_of(
 
 def plain_address(text: str) -> str:
     """`text` without the names of listeners, which Kafka's clients ignore too."""
-    from ottla.client.cluster import parse_bootstrap
+    from ottla.client.connections.cluster import parse_bootstrap
 
     if "@" in text or "=" in text:
         raise ConfigError(
@@ -113,9 +113,9 @@ def _addresses(text: str) -> set[str]:
 
 def security_from(settings: ClusterSettings, base: SourceSecurity | None = None) -> SourceSecurity:
     """`base` with the contents of the files that `settings` name. Asks for a missing password."""
-    from ottla.client.cluster_settings import read_secret
-    from ottla.client.key_stores import read_store
     from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
+    from ottla.client.settings.cluster_settings import read_secret
+    from ottla.client.settings.key_stores import read_store
 
     found = base or SourceSecurity()
     if settings.get("tls"):
@@ -143,7 +143,7 @@ def security_from(settings: ClusterSettings, base: SourceSecurity | None = None)
 
 
 def _certificates(path: str) -> str:
-    from ottla.client.key_stores import read_store
+    from ottla.client.settings.key_stores import read_store
 
     if found := read_store(path).certificates:
         return found

@@ -21,7 +21,7 @@ from ottla.cli.safeguards import (
     is_executed,
     must_ask,
 )
-from ottla.client.target import find_target
+from ottla.client.settings.target import find_target
 from ottla.core.health.problems import NAMES_MAX, named
 from ottla.core.mirror import SourceSecurity
 from ottla.core.mirror_switch import (

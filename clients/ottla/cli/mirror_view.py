@@ -18,7 +18,7 @@ from ottla.core.mirror import MIRRORING, PROMOTED, Link, LinkStatus, TopicStatus
 from ottla.core.text.units import bytes_text, time_text
 
 if TYPE_CHECKING:
-    from ottla.client.mirror import Verification
+    from ottla.client.administration.mirror import Verification
 
 WATCH_SECONDS: Final = 2.0
 WATCHED_ROWS_MAX: Final = 10

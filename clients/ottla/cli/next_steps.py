@@ -12,7 +12,7 @@ import shlex
 from pathlib import Path
 from typing import Any, Final
 
-from ottla.client import target
+from ottla.client.settings import target
 
 _OF_FOLDER: Final = frozenset({"up", "down", "logs", "restart"})
 _OF_BOTH: Final = frozenset({"status", "doctor", "console", "restore"})

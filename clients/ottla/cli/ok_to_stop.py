@@ -85,7 +85,7 @@ def ok_to_stop(
 def _obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
     """An error that may end by itself, as during an election, is an obstacle too."""
     from ottla.client.errors import DeadlineError, NoClusterError
-    from ottla.client.stopping import find_obstacles
+    from ottla.client.inspection.stopping import find_obstacles
     from ottla.core.health.ok_to_stop import Obstacle
 
     try:

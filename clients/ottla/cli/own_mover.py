@@ -15,7 +15,7 @@ from ottla.cli.cluster_layout import ClusterLayout, check_nothing_is_hidden, lay
 from ottla.cli.move_throttle import MoveThrottle
 from ottla.cli.output import note, print_json, say
 from ottla.cli.plan_output import plan_json, show_plan
-from ottla.client.demotion import set_flag
+from ottla.client.inspection.demotion import set_flag
 from ottla.core.configs.broker_configs import DRAINED
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.reassignment.planner import Change, Wishes, changes_to

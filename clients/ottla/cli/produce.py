@@ -23,7 +23,7 @@ from ottla.cli.line_input import BINARY, Form, examine, is_file, lines_of, whole
 from ottla.cli.output import note, print_json, say
 from ottla.cli.record_input import RecordReader
 from ottla.cli.registry import RegistryOption, encoder_of, registry_of
-from ottla.client.target import Target, find_target
+from ottla.client.settings.target import Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.text.text_files import MARKS
 

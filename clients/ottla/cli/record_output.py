@@ -9,7 +9,7 @@ from ottla.cli.output import note, say, visible, write
 from ottla.record.json_format import json_line, record_json
 
 if TYPE_CHECKING:
-    from ottla.client.fetcher import ConsumerRecord
+    from ottla.client.consuming.fetcher import ConsumerRecord
     from ottla.tools.search import Decoder, Shown
 
 _NOTES_MAX = 5

@@ -11,7 +11,7 @@ from ottla.cli import common
 from ottla.core.errors import ConfigError
 
 if TYPE_CHECKING:
-    from ottla.client.target import Target
+    from ottla.client.settings.target import Target
     from ottla.schemas.client import RegistryClient
     from ottla.schemas.encoder import Encoder
 
@@ -30,7 +30,7 @@ RegistryOption = Annotated[
 
 def named_registry(given: str | None) -> str | None:
     """The URL that the user chose. As for other variables, a named cluster ignores the variable."""
-    from ottla.client import target
+    from ottla.client.settings import target
 
     if given is not None or "cluster" in target.typed:
         return given
@@ -41,7 +41,7 @@ def registry_of(target: Target, given: str | None = None) -> RegistryClient:
     """A client of the registry. It logs in as the target's user, if the registry asks for that."""
     from urllib.parse import urlsplit
 
-    from ottla.client.registry_address import find_registry
+    from ottla.client.administration.registry_address import find_registry
     from ottla.core.extensions.registry_address import is_local_host
     from ottla.schemas.client import RegistryClient, basic
 

@@ -20,7 +20,7 @@ from ottla.cli.progress import ProgressLine, bytes_bar, bytes_progress
 from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.status_view import spinner
 from ottla.cli.up import DEFAULT_BROKERS, parse_setting, started_cluster
-from ottla.client import target
+from ottla.client.settings import target
 from ottla.core.backoff import Backoff
 from ottla.core.backup import RestorePlan, RestoreRequest
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError

@@ -18,7 +18,7 @@ import typer
 from ottla.cli.common import BootstrapOption
 from ottla.cli.output import note
 from ottla.cli.units import seconds
-from ottla.client import target
+from ottla.client.settings import target
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.system.operating_system import IS_POSIX
 

@@ -23,7 +23,7 @@ from ottla.cli.safeguards import (
     is_executed,
     must_ask,
 )
-from ottla.client.target import find_target
+from ottla.client.settings.target import find_target
 from ottla.schemas.readable import KIND_NAMES, readable
 
 if TYPE_CHECKING:

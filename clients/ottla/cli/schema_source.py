@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 from ottla.cli.registry import named_registry, registry_of
-from ottla.client.cluster import Cluster
-from ottla.client.registry_address import NoRegistryError
-from ottla.client.target import Target
+from ottla.client.administration.registry_address import NoRegistryError
+from ottla.client.connections.cluster import Cluster
+from ottla.client.settings.target import Target
 from ottla.tools.search.schemas import Schemas, SchemaSource, TopicNotReadable, schema_key
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from ottla.cli.output import note
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import Position, cursor_text
 from ottla.tools.search import Filter, Scan, TopicLog
 

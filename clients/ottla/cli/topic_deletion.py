@@ -23,7 +23,7 @@ from ottla.core.text.positions import time_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.client.leaders import TopicPartition
+    from ottla.client.connections.leaders import TopicPartition
     from ottla.core.extensions.deleted_topics import UndeletableTopic
 
 LOOK_SECONDS: Final = 3.0

@@ -25,7 +25,7 @@ from ottla.cli.status_view import console, print_json_line, spinner
 from ottla.cli.units import setting_value
 from ottla.cli.watch import REFRESH_SECONDS as REFRESH_SECONDS
 from ottla.cli.watch import watch_until_interrupted
-from ottla.client.target import Target
+from ottla.client.settings.target import Target
 from ottla.core.errors import OttlaError
 from ottla.core.system.operating_system import require_posix
 from ottla.tools.local import failover_settings

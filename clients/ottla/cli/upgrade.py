@@ -17,7 +17,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.client.features import BrokerLevels, NodeLevels
+    from ottla.client.administration.features import BrokerLevels, NodeLevels
     from ottla.client.model import QuorumReplica
 
 app = typer.Typer(no_args_is_help=True)

@@ -208,7 +208,7 @@ def remove(
 
       ottla user remove alice bob
     """
-    from ottla.client.target import find_target
+    from ottla.client.settings.target import find_target
 
     execute = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
@@ -259,7 +259,7 @@ def change_password(
     execute = is_executed(dry_run, execute, by_default=True)
     if generate and new_password_file is not None:
         raise typer.BadParameter("--generate and --new-password-file exclude each other")
-    from ottla.client.target import find_target
+    from ottla.client.settings.target import find_target
 
     target = find_target(bootstrap)
     security = target.security
@@ -335,7 +335,7 @@ def _alter_groups(
     json_output: bool,
     yes: bool = False,
 ) -> None:
-    from ottla.client.accounts import alter_groups
+    from ottla.client.administration.accounts import alter_groups
 
     named = {one.removeprefix("Group:") for one in groups}
     with common.admin(bootstrap) as admin:
@@ -425,7 +425,7 @@ def readmit(
 
       ottla user readmit mallory
     """
-    from ottla.client.accounts import set_cut_off
+    from ottla.client.administration.accounts import set_cut_off
 
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
@@ -561,7 +561,7 @@ def _mechanism(text: str) -> ScramMechanism:
 
 
 def _warn_if_unusual(password: str) -> None:
-    from ottla.client.users import is_portable
+    from ottla.client.administration.users import is_portable
 
     if not is_portable(password):
         note("warning: Some clients cannot use this password, because of its special characters.")
@@ -574,8 +574,8 @@ def _new_password(name: str, file: str | None, *, generate: bool) -> str:
 
         return secrets.token_urlsafe(GENERATED_BYTES)
     if file is not None:
-        from ottla.client.cluster_settings import read_secret
-        from ottla.client.target import warn_once
+        from ottla.client.settings.cluster_settings import read_secret
+        from ottla.client.settings.target import warn_once
 
         return read_secret(file, warn_once)
     if not (sys.stdin.isatty() and sys.stderr.isatty()):

@@ -13,8 +13,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from ottla.client import configs
-from ottla.client.cluster import Change, ClientContext, Cluster, describe_topic
 from ottla.client.configs import ConfigChange, ConfigResource, ResourceKind
+from ottla.client.connections.cluster import Change, ClientContext, Cluster, describe_topic
+from ottla.client.consuming.offsets import TopicPartition, list_offsets
 from ottla.client.errors import check_code, protocol_error
 from ottla.client.model import (
     BrokerDescription,
@@ -30,7 +31,6 @@ from ottla.client.model import (
     ShareOffset,
     TopicDescription,
 )
-from ottla.client.offsets import TopicPartition, list_offsets
 from ottla.client.options import DEFAULT_BOOTSTRAP, ClientOptions, ignore
 from ottla.client.security import Security
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -73,7 +73,8 @@ class _LazyModule:
 
 
 if TYPE_CHECKING:
-    from ottla.client import (
+    from ottla.client import quorum, quotas, reassignments, transactions
+    from ottla.client.administration import (
         accounts,
         acls,
         backup,
@@ -83,13 +84,9 @@ if TYPE_CHECKING:
         healing,
         mirror,
         moves,
-        quorum,
-        quotas,
-        reassignments,
         record_deletion,
         scrub,
         share_admin,
-        transactions,
         users,
     )
     from ottla.core.backup import (
@@ -107,23 +104,23 @@ if TYPE_CHECKING:
     from ottla.core.reassignment import planner
     from ottla.core.scrub import DamagedRange, ScrubStatus
 else:
-    acls = _LazyModule("acls")
-    backup = _LazyModule("backup")
-    clock = _LazyModule("clock")
-    features = _LazyModule("features")
-    group_admin = _LazyModule("group_admin")
-    healing = _LazyModule("healing")
-    mirror = _LazyModule("mirror")
-    moves = _LazyModule("moves")
+    acls = _LazyModule("administration.acls")
+    backup = _LazyModule("administration.backup")
+    clock = _LazyModule("administration.clock")
+    features = _LazyModule("administration.features")
+    group_admin = _LazyModule("administration.group_admin")
+    healing = _LazyModule("administration.healing")
+    mirror = _LazyModule("administration.mirror")
+    moves = _LazyModule("administration.moves")
     quorum = _LazyModule("quorum")
     quotas = _LazyModule("quotas")
-    scrub = _LazyModule("scrub")
+    scrub = _LazyModule("administration.scrub")
     reassignments = _LazyModule("reassignments")
-    record_deletion = _LazyModule("record_deletion")
-    share_admin = _LazyModule("share_admin")
+    record_deletion = _LazyModule("administration.record_deletion")
+    share_admin = _LazyModule("administration.share_admin")
     transactions = _LazyModule("transactions")
-    accounts = _LazyModule("accounts")
-    users = _LazyModule("users")
+    accounts = _LazyModule("administration.accounts")
+    users = _LazyModule("administration.users")
 
 _DEADLINE_MARGIN_MS = 500  # the broker times out before the client, and can report the cause
 _NO_LISTING = (

@@ -9,7 +9,7 @@ from enum import IntEnum
 from functools import partial
 from typing import Final
 
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import check_code, protocol_error
 from ottla.client.model import ConfigEntry
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation

@@ -10,10 +10,11 @@ import ssl
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Literal
 
-from ottla.client.cluster import ClientContext, Cluster
+from ottla.client.connections.cluster import ClientContext, Cluster
+from ottla.client.consuming.fetcher import ConsumerRecord, Fetcher
+from ottla.client.consuming.membership import HEARTBEAT_MS, SESSION_TIMEOUT_MS, Membership
+from ottla.client.consuming.offsets import TopicPartition
 from ottla.client.errors import ClientError, sentence
-from ottla.client.fetcher import ConsumerRecord, Fetcher
-from ottla.client.membership import HEARTBEAT_MS, SESSION_TIMEOUT_MS, Membership
 from ottla.client.model import (
     ISOLATION_LEVELS,
     GroupMetadata,
@@ -21,7 +22,6 @@ from ottla.client.model import (
     IsolationLevel,
     OffsetSpec,
 )
-from ottla.client.offsets import TopicPartition
 from ottla.client.options import DEFAULT_BOOTSTRAP, ClientOptions, ignore
 from ottla.client.security import Security
 

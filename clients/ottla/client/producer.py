@@ -17,16 +17,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
-from ottla.client.accumulator import (
-    Accumulator,
-    Batch,
-    Delivery,
-    OnDelivery,
-    Partitioner,
-    produce_request,
-)
-from ottla.client.cluster import ClientContext, Cluster
-from ottla.client.connection import Connection, Pending
+from ottla.client.connections.cluster import ClientContext, Cluster
+from ottla.client.connections.connection import Connection, Pending
+from ottla.client.connections.leaders import TopicPartition, partition_subject
 from ottla.client.errors import (
     ConnectionLostError,
     DeadlineError,
@@ -35,8 +28,15 @@ from ottla.client.errors import (
     protocol_error,
     sentence,
 )
-from ottla.client.leaders import TopicPartition, partition_subject
 from ottla.client.options import DEFAULT_BOOTSTRAP, ClientOptions, ignore
+from ottla.client.producing.accumulator import (
+    Accumulator,
+    Batch,
+    Delivery,
+    OnDelivery,
+    Partitioner,
+    produce_request,
+)
 from ottla.client.security import Security
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.protocol.api import ApiKey

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ottla.client.cluster import Change, Cluster
+from ottla.client.connections.cluster import Change, Cluster
 from ottla.client.errors import check_code
 from ottla.client.model import QuorumDescription, QuorumReplica
 from ottla.core.addresses import Address

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import check_code
 from ottla.core.security.quota_types import CLIENT_ID as CLIENT_ID
 from ottla.core.security.quota_types import IP as IP

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import TopicPartition, partition_subject
 from ottla.client.errors import check_code, protocol_error
-from ottla.client.leaders import TopicPartition, partition_subject
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.alter_partition_reassignments_request import (

@@ -17,14 +17,14 @@ import ssl
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from ottla.client.cluster import ClientContext, Cluster
+from ottla.client.connections.cluster import ClientContext, Cluster
 from ottla.client.errors import ClientError
 from ottla.client.options import DEFAULT_BOOTSTRAP, ClientOptions, ignore
 from ottla.client.security import Security
-from ottla.client.share_delivery import Delivery, not_delivered
-from ottla.client.share_fetcher import ShareFetcher
-from ottla.client.share_membership import ShareMembership
-from ottla.client.share_records import AcknowledgeType, ShareRecord
+from ottla.client.shares.share_delivery import Delivery, not_delivered
+from ottla.client.shares.share_fetcher import ShareFetcher
+from ottla.client.shares.share_membership import ShareMembership
+from ottla.client.shares.share_records import AcknowledgeType, ShareRecord
 from ottla.core.errors import OttlaError
 
 __all__ = ["ShareConsumer", "ShareRecord"]

@@ -17,25 +17,25 @@ import random
 import ssl
 from collections.abc import Callable, Mapping
 
-from ottla.client.accumulator import Batch, OnDelivery
-from ottla.client.connection import Connection
+from ottla.client.connections.connection import Connection
+from ottla.client.consuming.offsets import TopicPartition
 from ottla.client.errors import ClientError, DeadlineError, DeliveryError, sentence
 from ottla.client.model import GroupMetadata
-from ottla.client.offsets import TopicPartition
 from ottla.client.options import DEFAULT_BOOTSTRAP, ClientOptions, ignore
 from ottla.client.producer import BATCH_BYTES, BUFFER_BYTES, LINGER_MS, WAIT_MS_MAX, Producer
-from ottla.client.security import Security
-from ottla.client.transaction_requests import (
+from ottla.client.producing.accumulator import Batch, OnDelivery
+from ottla.client.producing.transaction_requests import (
     PRODUCE_VERSION_CLASSIC,
     ProducerIdentity,
     TransactionRequests,
 )
-from ottla.client.transaction_state import (
+from ottla.client.producing.transaction_state import (
     Phase,
     TransactionState,
     meaning_of_lost_records,
     meaning_of_refusal,
 )
+from ottla.client.security import Security
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.record.batch import NO_SEQUENCE

@@ -10,11 +10,11 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import TypeVar
 
-from ottla.client.cluster import Cluster
-from ottla.client.coordinator import TRANSACTION, GroupCoordinatorLink
+from ottla.client.administration.hidden import hides
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.coordinator import TRANSACTION, GroupCoordinatorLink
+from ottla.client.connections.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.client.errors import ClientError, check_code, protocol_error
-from ottla.client.hidden import hides
-from ottla.client.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.core.errors import ErrorCode
 from ottla.core.extensions.hidden import Listing
 from ottla.protocol.api import ApiKey

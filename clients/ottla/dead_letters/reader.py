@@ -2,14 +2,14 @@
 
 from collections.abc import Iterator
 
-from ottla.client.cluster import ClientContext, Cluster
-from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.connections.cluster import ClientContext, Cluster
+from ottla.client.connections.coordinator import GroupCoordinatorLink
+from ottla.client.connections.leaders import TopicPartition, partition_subject
+from ottla.client.consuming.fetcher import ConsumerRecord, Fetcher
+from ottla.client.consuming.groups import read_commits
+from ottla.client.consuming.offsets import list_offsets
 from ottla.client.errors import DeadlineError
-from ottla.client.fetcher import ConsumerRecord, Fetcher
-from ottla.client.groups import read_commits
-from ottla.client.leaders import TopicPartition, partition_subject
 from ottla.client.model import IsolationLevel, OffsetSpec
-from ottla.client.offsets import list_offsets
 from ottla.client.options import ClientOptions
 from ottla.core.errors import DecodeError, OttlaError
 from ottla.dead_letters.headers import retry_group

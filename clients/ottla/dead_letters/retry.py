@@ -19,9 +19,9 @@ from dataclasses import dataclass, field
 
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.client.errors import ProducerFencedError, TransactionAbortableError
-from ottla.client.fetcher import ConsumerRecord
-from ottla.client.leaders import TopicPartition
 from ottla.client.model import GroupMetadata
 from ottla.client.options import ClientOptions
 from ottla.client.transactional_producer import TransactionalProducer

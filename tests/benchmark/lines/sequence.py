@@ -16,7 +16,7 @@ from collections import Counter
 from dataclasses import dataclass
 
 from ottla.client import Admin, Security
-from ottla.client.connection import Address, Connection
+from ottla.client.connections.connection import Address, Connection
 from ottla.client.options import ClientOptions
 from ottla.client.quotas import QuotaEntity
 from ottla.protocol.api import ApiKey

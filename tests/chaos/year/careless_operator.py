@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from ottla.client.demotion import set_flag
+from ottla.client.inspection.demotion import set_flag
 from ottla.core.configs.broker_configs import DRAINED, HEALING_PAUSED
 from ottla.core.errors import OttlaError
 from ottla.core.moves import Goal

@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from ottla.client import Admin, Consumer, Producer
-from ottla.client.connection import Connection
+from ottla.client.connections.connection import Connection
 from ottla.client.model import OffsetSpec
 from ottla.client.options import ClientOptions
 from ottla.core.addresses import Address

@@ -10,8 +10,8 @@ import pytest
 
 from ottla.client import Consumer
 from ottla.client.admin import Admin
-from ottla.client.cluster import Cluster as ClientCluster
-from ottla.client.coordinator import TRANSACTION, GroupCoordinatorLink
+from ottla.client.connections.cluster import Cluster as ClientCluster
+from ottla.client.connections.coordinator import TRANSACTION, GroupCoordinatorLink
 from ottla.client.options import ClientOptions, ignore
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey

@@ -12,7 +12,7 @@ import confluent_kafka
 import pytest
 
 from ottla.cli.main import run
-from ottla.client import stalled_members
+from ottla.client.inspection import stalled_members
 from ottla.testing import Cluster
 from tests.support.waiting import SECONDS_MAX, attempts, wait_until
 

@@ -14,8 +14,8 @@ import pytest
 
 from ottla.client import Consumer, ProducerFencedError, TransactionalProducer
 from ottla.client.admin import Admin
-from ottla.client.cluster import Cluster as ClientCluster
-from ottla.client.coordinator import TRANSACTION, GroupCoordinatorLink
+from ottla.client.connections.cluster import Cluster as ClientCluster
+from ottla.client.connections.coordinator import TRANSACTION, GroupCoordinatorLink
 from ottla.client.options import ClientOptions, ignore
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.init_producer_id_request import InitProducerIdRequest

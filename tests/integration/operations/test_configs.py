@@ -21,7 +21,7 @@ from confluent_kafka.cimpl import NewTopic
 
 from ottla.client import configs
 from ottla.client.admin import Admin
-from ottla.client.cluster import Cluster as ClientCluster
+from ottla.client.connections.cluster import Cluster as ClientCluster
 from ottla.client.options import ClientOptions
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.protocol.api import ApiKey

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from ottla.client import Admin
-from ottla.client.stopping import find_obstacles
+from ottla.client.inspection.stopping import find_obstacles
 from ottla.testing import Cluster
 from ottla.tools.local.health import observe_for_doctor
 from tests.support.cluster.operating import ottla, second_process

@@ -5,8 +5,8 @@ import pytest
 from ottla.cli import common
 from ottla.cli.main import run
 from ottla.client import Admin, Producer, Security, TransactionalProducer
+from ottla.client.inspection.stopping import find_obstacles
 from ottla.client.model import NewTopic
-from ottla.client.stopping import find_obstacles
 from ottla.core.backup import RestoreRequest
 from ottla.core.errors import ProtocolError
 from ottla.core.security.acl_words import entries, parse_resource

@@ -23,7 +23,7 @@ from broker.api.network.tls import server_context
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.principal_rules import PrincipalRules
 from broker.common.measures import ErrorCounts
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import NoClusterError
 from ottla.client.options import ClientOptions
 from ottla.core.clock import Clock, ManualClock

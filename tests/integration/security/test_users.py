@@ -9,7 +9,7 @@ import confluent_kafka.admin as confluent
 import kafka.admin as kafka_python
 import pytest
 
-from ottla.client.connection import Connection
+from ottla.client.connections.connection import Connection
 from ottla.client.options import ClientOptions
 from ottla.core.addresses import Address
 from ottla.protocol.api import ApiKey

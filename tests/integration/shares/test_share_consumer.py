@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import AcknowledgeType
 
 from ottla.client import Admin, TransactionalProducer
-from ottla.client.connection import Connection
+from ottla.client.connections.connection import Connection
 from ottla.client.options import ClientOptions
 from ottla.core.addresses import Address
 from ottla.protocol.api import ApiKey

@@ -11,7 +11,7 @@ from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from ottla.app import App, Avro
 from ottla.cli.main import run as run_command
 from ottla.client import Admin, Producer
-from ottla.client.registry_address import NoRegistryError, find_registry
+from ottla.client.administration.registry_address import NoRegistryError, find_registry
 from ottla.client.security import Security
 from ottla.core.errors import ConfigError
 from ottla.testing import Cluster

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from ottla.client.groups import decode_assignment
+from ottla.client.consuming.groups import decode_assignment
 from ottla.client.network import Transport
 from ottla.client.options import ClientOptions
 from ottla.core.clock import ManualClock

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from ottla.client.share_records import AcknowledgeType
+from ottla.client.shares.share_records import AcknowledgeType
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Message

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.protocol.messages.fetch_response import PartitionData
 from ottla.record.batch import read_header
 from ottla.record.build import BatchBuilder

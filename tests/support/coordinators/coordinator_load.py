@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.client.connection import Address, Connection
+from ottla.client.connections.connection import Address, Connection
 from ottla.client.options import ClientOptions
 from ottla.testing import Cluster
 

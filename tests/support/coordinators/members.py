@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from ottla.client.cluster import Cluster
-from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.coordinator import GroupCoordinatorLink
 from ottla.client.options import ClientOptions
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey, api_spec

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from ottla.client.cluster import Cluster
-from ottla.client.coordinator import TRANSACTION, GroupCoordinatorLink
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.coordinator import TRANSACTION, GroupCoordinatorLink
 from ottla.client.options import ClientOptions, ignore
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey

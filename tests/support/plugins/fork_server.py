@@ -90,7 +90,7 @@ def _import_all() -> None:
     gc.disable()
     os.environ["GRPC_VERBOSITY"] = "NONE"  # as `ottla-server` does before it imports gRPC
     for name in ("ottla.cli", "ottla.client", "ottla.tools.local"):
-        for module in pkgutil.iter_modules(import_module(name).__path__, f"{name}."):
+        for module in pkgutil.walk_packages(import_module(name).__path__, f"{name}."):
             import_module(module.name)
     for name in _LIBRARIES:
         with contextlib.suppress(ImportError):

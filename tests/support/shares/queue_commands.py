@@ -10,10 +10,10 @@ from unittest.mock import ANY
 
 from ottla.cli.main import run
 from ottla.client import Admin, Producer, ShareConsumer, TransactionalProducer
-from ottla.client.cluster import Cluster
-from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.coordinator import GroupCoordinatorLink
 from ottla.client.options import ClientOptions
-from ottla.client.share_records import ShareRecord
+from ottla.client.shares.share_records import ShareRecord
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.streams_group_heartbeat_request import (
     StreamsGroupHeartbeatRequest,

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ottla.client.admin import Admin
-from ottla.client.registry_address import RegistryAddress, find_registry
+from ottla.client.administration.registry_address import RegistryAddress, find_registry
 from ottla.client.security import TOKEN_MECHANISM, Security, client_context
 from ottla.core.errors import ConfigError
 

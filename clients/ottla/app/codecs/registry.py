@@ -157,7 +157,7 @@ class SchemaRegistry:
         if self._connection is None or not (self._is_open and self.is_of_cluster):
             return
         from ottla.app.codecs.cluster_registry import address_of, security_of
-        from ottla.client.registry_address import NoRegistryError
+        from ottla.client.administration.registry_address import NoRegistryError
 
         connection = self._connection()
         security = security_of(connection)

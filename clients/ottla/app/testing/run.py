@@ -24,7 +24,7 @@ from ottla.app.sender import Sender
 from ottla.app.serving.hosts import Host, Hosted
 from ottla.app.testing.journal import Journal, by_topic
 from ottla.app.testing.topics import POLL_SECONDS, Topics, receives
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.errors import OttlaError
 from ottla.dead_letters.failure import Failure, read_failure
 

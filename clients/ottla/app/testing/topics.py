@@ -12,9 +12,9 @@ from ottla.app.listener import Listener
 from ottla.app.queues.jobs import retry_topic
 from ottla.client.admin import Admin
 from ottla.client.consumer import Consumer
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.client.consuming.offsets import TopicPartition
 from ottla.client.model import NewTopic, OffsetSpec
-from ottla.client.offsets import TopicPartition
 from ottla.client.options import ClientOptions
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.tools.local.control import EXEMPT_CLIENT_ID

@@ -10,13 +10,14 @@ from dataclasses import replace
 from typing import Final, cast
 
 from ottla.client.admin import Admin
+from ottla.client.administration.users import UserDescription
 from ottla.client.configs import (
     ConfigResource,
     ResourceKind,
     describe_configs,
     describe_own_configs,
 )
-from ottla.client.connection import Connection
+from ottla.client.connections.connection import Connection
 from ottla.client.errors import (
     AuthenticationError,
     LoginRefusedError,
@@ -26,7 +27,6 @@ from ottla.client.errors import (
 )
 from ottla.client.quotas import QuotaEntity
 from ottla.client.security import Mechanism, Security
-from ottla.client.users import UserDescription
 from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.configs.group_configs import GROUP_CONFIGS
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS, topic_defaults

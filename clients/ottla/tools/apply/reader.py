@@ -14,8 +14,8 @@ from enum import Enum
 from pathlib import Path
 from typing import Final, TypeVar
 
-from ottla.client.cluster_settings import read_secret
 from ottla.client.options import ignore
+from ottla.client.settings.cluster_settings import read_secret
 from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.configs.config_spec import INT_MAX, ConfigSpec
 from ottla.core.configs.group_configs import GROUP_CONFIGS

@@ -27,7 +27,7 @@ from typing import Any, Final
 
 from cryptography import x509
 
-from ottla.client.cluster_settings import CLIENT_FILE, read_secret
+from ottla.client.settings.cluster_settings import CLIENT_FILE, read_secret
 from ottla.core.addresses import Address
 from ottla.core.certificates import issuing
 from ottla.core.certificates.folder import CertificateFolder

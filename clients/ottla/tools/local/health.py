@@ -12,18 +12,18 @@ from pathlib import Path
 
 from ottla.client import network
 from ottla.client.admin import Admin
-from ottla.client.cluster import parse_bootstrap
 from ottla.client.configs import ConfigResource, ResourceKind
-from ottla.client.connection import Address
-from ottla.client.demotion import demoted_brokers
+from ottla.client.connections.cluster import parse_bootstrap
+from ottla.client.connections.connection import Address
 from ottla.client.errors import AuthenticationError, UnsupportedApiError
-from ottla.client.group_progress import lags_of, positions_of_all
+from ottla.client.inspection.demotion import demoted_brokers
+from ottla.client.inspection.group_progress import lags_of, positions_of_all
+from ottla.client.inspection.stalled_members import REMEDY, stalled_members
+from ottla.client.inspection.survey import MIN_ISR, hosts_other_topics, topic_settings
 from ottla.client.model import BrokerDescription, OffsetSpec, TopicDescription
 from ottla.client.options import ClientOptions
 from ottla.client.quotas import QuotaEntity
 from ottla.client.security import Security
-from ottla.client.stalled_members import REMEDY, stalled_members
-from ottla.client.survey import MIN_ISR, hosts_other_topics, topic_settings
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.health.host import HOST_SETTING, HostReport
 from ottla.core.health.load import LOAD_SETTING, BrokerLoad

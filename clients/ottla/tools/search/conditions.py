@@ -11,7 +11,7 @@ from functools import cached_property
 from itertools import zip_longest
 from typing import Any, Final, Literal, NamedTuple
 
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.schemas.formats import WithBranches
 from ottla.tools.search.comparison import Comparison
 from ottla.tools.search.decoder import Decoder

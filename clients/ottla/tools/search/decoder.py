@@ -12,8 +12,8 @@ import contextlib
 import time
 from typing import Final
 
-from ottla.client.cluster import Cluster
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.connections.cluster import Cluster
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.text.positions import time_text
 from ottla.schemas.state import Version

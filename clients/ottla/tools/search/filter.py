@@ -9,7 +9,7 @@ from functools import cached_property
 from itertools import islice
 from typing import Final
 
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.errors import ConfigError
 from ottla.core.hashing import partition_for_key
 from ottla.tools.search.comparison import Comparison

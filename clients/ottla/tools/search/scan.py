@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import Final
 
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.errors import DecodeError
 from ottla.record.batch import ATTRIBUTES_POSITION, COMPRESSION_MASK, HEADER_SIZE, read_header
 from ottla.record.compression import Buffer, Compression, compress, decompress

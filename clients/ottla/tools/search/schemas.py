@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.schemas import formats
 from ottla.schemas.state import Content, RegistryState, Version

@@ -11,17 +11,17 @@ from itertools import pairwise
 from struct import Struct
 from typing import Final, TypeAlias
 
-from ottla.client.cluster import Cluster
-from ottla.client.errors import check_code
-from ottla.client.fetcher import (
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
+from ottla.client.consuming.fetcher import (
     AbortedTransactions,
     ConsumerRecord,
     fetch_request,
     first_key,
 )
-from ottla.client.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
+from ottla.client.consuming.offsets import list_offsets
+from ottla.client.errors import check_code
 from ottla.client.model import IsolationLevel, OffsetSpec
-from ottla.client.offsets import list_offsets
 from ottla.core.errors import DecodeError, ErrorCode
 from ottla.core.text.positions import Position, check_offset
 from ottla.protocol.api import ApiKey

@@ -18,7 +18,7 @@ from broker.api.network.settings import ClientTlsSettings
 from broker.common import certificates, peers
 from broker.common.internal.settings import NodeTlsSettings, OwnNode
 from broker.common.internal.tls import check_node_tls, node_tls, quorum_tls
-from ottla.client.cluster_settings import security_of
+from ottla.client.settings.cluster_settings import security_of
 from ottla.core.errors import ConfigError
 from tests.support.security.company import P256, Company
 

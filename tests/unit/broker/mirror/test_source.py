@@ -20,7 +20,7 @@ from broker.mirror.syncing.source_groups import read_groups
 from broker.mirror.syncing.topics import read_settings, unreadable
 from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 from ottla.client import network
-from ottla.client.group_admin import committed_offsets
+from ottla.client.administration.group_admin import committed_offsets
 from ottla.client.network import SocketNetwork, SocketTransport
 from ottla.core.errors import ErrorCode, InvariantError
 from ottla.protocol.api import ApiKey, api_spec

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from broker.web.console.group_watch import Watches, trend_text
-from ottla.client.group_progress import Progress
+from ottla.client.inspection.group_progress import Progress
 
 ROW = Progress("t", 0, 5, ("m",), lag=10)
 

@@ -18,7 +18,7 @@ from ottla.app.serving.status_port import CONNECTIONS_MAX, status_port
 from ottla.app.stalls import NeedsRestart
 from ottla.cli.main import run
 from ottla.cli.run import load_app
-from ottla.client import target
+from ottla.client.settings import target
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, OttlaError
 

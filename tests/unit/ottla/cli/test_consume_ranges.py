@@ -7,7 +7,7 @@ import json
 import pytest
 
 from ottla.cli.record_output import RecordPrinter
-from ottla.client.fetcher import ConsumerRecord
+from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.record.build import BatchBuilder, build_batch
 
 NOON_MS = 1_769_860_800_000  # 2026-01-31 12:00 UTC

@@ -12,7 +12,7 @@ import pytest
 
 from broker.server.settings.check import validate
 from broker.server.settings.loading import load_node_settings
-from ottla.client.target import named_cluster
+from ottla.client.settings.target import named_cluster
 from ottla.core.certificates.folder import CertificateFolder
 from ottla.core.certificates.signing import names_of
 from ottla.core.errors import ConfigError, OttlaError

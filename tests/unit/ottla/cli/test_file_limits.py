@@ -3,7 +3,7 @@
 import pytest
 
 from broker.server.settings.loading import load_node_settings
-from ottla.client.cluster_settings import read_client_file
+from ottla.client.settings.cluster_settings import read_client_file
 from ottla.core.errors import ConfigError
 from ottla.core.reassignment.plan_file import parse_plan
 from ottla.tools.apply.yaml_nodes import parse_yaml

@@ -4,7 +4,7 @@ from unittest.mock import ANY
 
 import pytest
 
-from ottla.client.groups import encode_assignment
+from ottla.client.consuming.groups import encode_assignment
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch

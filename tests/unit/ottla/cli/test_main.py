@@ -109,7 +109,11 @@ def test_shell_completion() -> None:
 
 @pytest.mark.process
 def test_help_imports_neither_client_nor_tables() -> None:
-    slow = [*map(existing_module, ("ottla.client.connection", "cramjam", "ssl", "rich.table"))]
+    slow = [
+        *map(
+            existing_module, ("ottla.client.connections.connection", "cramjam", "ssl", "rich.table")
+        )
+    ]
     code = (
         "import sys, ottla.cli.main as main; main.build_app();"
         f"print([m for m in {slow} if m in sys.modules])"

@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from ottla.cli import next_steps
-from ottla.client import target
+from ottla.client.settings import target
 
 
 @pytest.fixture(autouse=True)

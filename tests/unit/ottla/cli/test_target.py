@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from ottla.cli.common import client_options
-from ottla.client import target
-from ottla.client.cluster_settings import KEYS
-from ottla.client.target import find_target
+from ottla.client.settings import target
+from ottla.client.settings.cluster_settings import KEYS
+from ottla.client.settings.target import find_target
 from ottla.core.errors import ConfigError
 from tests.support.client.command_line import CommandLine
 from tests.support.client.sasl_kafka import SaslKafka

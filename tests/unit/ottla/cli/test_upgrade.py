@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from ottla.client.admin import Admin
-from ottla.client.features import BrokerLevels, NodeLevels
+from ottla.client.administration.features import BrokerLevels, NodeLevels
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.client.command_line import CommandLine
 

@@ -160,8 +160,10 @@ def test_the_last_super_user_and_a_missing_prefix_are_noticed(monkeypatch, capsy
 
 @pytest.mark.parametrize("command", ["join alice staff", "leave alice staff", "readmit alice"])
 def test_a_change_fails_if_a_live_broker_has_not_confirmed_it(ottla, monkeypatch, command):
-    monkeypatch.setattr("ottla.client.accounts.describe_accounts", lambda *_: [Account("alice")])
-    monkeypatch.setattr("ottla.client.accounts._alter", lambda *_: [3])
+    monkeypatch.setattr(
+        "ottla.client.administration.accounts.describe_accounts", lambda *_: [Account("alice")]
+    )
+    monkeypatch.setattr("ottla.client.administration.accounts._alter", lambda *_: [3])
     for down, code in ((set(), 1), ({3}, 0)):
         ottla.kafka.down = down
         done = ottla("user", *command.split())

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from ottla.client.fetcher import AbortedTransactions
+from ottla.client.consuming.fetcher import AbortedTransactions
 from ottla.core.errors import DecodeError
 from ottla.record.batch import iter_records, read_header
 from ottla.record.build import build_batch

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import random
 
-from ottla.client.accumulator import Accumulator, Batch, Partitioner, produce_request
 from ottla.client.model import PartitionDescription, TopicDescription
+from ottla.client.producing.accumulator import Accumulator, Batch, Partitioner, produce_request
 from ottla.record.batch import iter_records, read_header
 from ottla.record.compression import Compression
 

@@ -6,7 +6,7 @@ import pytest
 
 from ottla.client import Admin, DeadlineError
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
-from ottla.client.groups import encode_assignment
+from ottla.client.consuming.groups import encode_assignment
 from ottla.client.model import NewTopic, OffsetSpec
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.client.cluster import Cluster, describe_topic, parse_bootstrap
-from ottla.client.connection import Address
+from ottla.client.connections.cluster import Cluster, describe_topic, parse_bootstrap
+from ottla.client.connections.connection import Address
 from ottla.client.errors import (
     ConnectionLostError,
     DeadlineError,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.client.cluster_settings import (
+from ottla.client.settings.cluster_settings import (
     ClusterSettings,
     from_variables,
     merged,

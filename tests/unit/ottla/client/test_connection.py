@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.client.connection import Address, Connection, Pending
+from ottla.client.connections.connection import Address, Connection, Pending
 from ottla.client.errors import ConnectionLostError, UnsupportedApiError
 from ottla.core.errors import DecodeError, InvariantError
 from ottla.protocol.api import ApiKey

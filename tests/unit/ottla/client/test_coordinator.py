@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.client.cluster import Cluster
-from ottla.client.coordinator import GroupCoordinatorLink
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.coordinator import GroupCoordinatorLink
 from ottla.client.errors import ConnectionLostError
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey

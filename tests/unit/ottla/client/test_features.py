@@ -5,10 +5,10 @@ from typing import Any, cast
 
 import pytest
 
-from ottla.client import features
-from ottla.client.cluster import Cluster
+from ottla.client.administration import features
+from ottla.client.administration.features import BrokerLevels, NodeLevels
+from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import ConnectionLostError
-from ottla.client.features import BrokerLevels, NodeLevels
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import api_versions_response as versions

@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
+from ottla.client.consuming.fetcher import Fetcher
 from ottla.client.errors import DeadlineError
-from ottla.client.fetcher import Fetcher
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey

@@ -4,9 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from ottla.client.cluster import Cluster
-from ottla.client.errors import DeadlineError
-from ottla.client.group_admin import (
+from ottla.client.administration.group_admin import (
     committed_offsets,
     delete_groups,
     delete_offsets,
@@ -14,7 +12,9 @@ from ottla.client.group_admin import (
     list_groups,
     set_offsets,
 )
-from ottla.client.groups import encode_assignment
+from ottla.client.connections.cluster import Cluster
+from ottla.client.consuming.groups import encode_assignment
+from ottla.client.errors import DeadlineError
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from tests.support.client.fake_kafka import FakeKafka

@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.client.cluster import Cluster
-from ottla.client.coordinator import GroupCoordinatorLink
-from ottla.client.groups import (
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.coordinator import GroupCoordinatorLink
+from ottla.client.consuming.groups import (
     assign_ranges,
     decode_assignment,
     decode_subscription,

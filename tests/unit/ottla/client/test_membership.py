@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
+from ottla.client.consuming.groups import decode_assignment, encode_subscription
+from ottla.client.consuming.membership import Membership
 from ottla.client.errors import ClientError, DeadlineError
-from ottla.client.groups import decode_assignment, encode_subscription
-from ottla.client.membership import Membership
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from tests.support.client.fake_kafka import FakeKafka

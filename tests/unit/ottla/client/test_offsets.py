@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
+from ottla.client.consuming.offsets import list_offsets
 from ottla.client.model import OffsetSpec
-from ottla.client.offsets import list_offsets
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from ottla.client import DeliveryError, Producer
-from ottla.client.accumulator import Delivery
+from ottla.client.producing.accumulator import Delivery
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.hashing import partition_for_key
 from ottla.protocol.api import ApiKey

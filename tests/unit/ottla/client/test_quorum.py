@@ -6,7 +6,7 @@ from typing import cast
 import pytest
 
 from ottla.client import quorum
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.messages import describe_quorum_response as answer

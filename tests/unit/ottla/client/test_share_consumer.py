@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from ottla.client import ClientError, DeadlineError, ShareConsumer
-from ottla.client.share_records import AcknowledgeType
+from ottla.client.shares.share_records import AcknowledgeType
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from tests.support.client.fake_shares import TOPIC, FakeShares

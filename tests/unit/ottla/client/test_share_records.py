@@ -2,7 +2,12 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.client.share_records import Acknowledgement, AcknowledgeType, acquired_records, merged
+from ottla.client.shares.share_records import (
+    Acknowledgement,
+    AcknowledgeType,
+    acquired_records,
+    merged,
+)
 from ottla.core.errors import DecodeError
 from ottla.protocol.messages.share_fetch_response import AcquiredRecords
 from ottla.record.batch import patch_offset_and_epoch

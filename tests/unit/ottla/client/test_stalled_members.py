@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from ottla.client.errors import ConnectionLostError
-from ottla.client.group_progress import Progress
+from ottla.client.inspection.group_progress import Progress
+from ottla.client.inspection.stalled_members import SILENT_MS, stalled_members
 from ottla.client.model import GroupDescription, GroupMember
-from ottla.client.stalled_members import SILENT_MS, stalled_members
 from ottla.core.health.silence import PREFIX, Reading, Silence
 
 MEMBER = GroupMember("m", None, "app", "/10.0.0.7", (("t", 0), ("t", 1)))

@@ -10,7 +10,7 @@ from ottla.client.errors import (
     TransactionAbortableError,
     UnsupportedApiError,
 )
-from ottla.client.transaction_state import (
+from ottla.client.producing.transaction_state import (
     Phase,
     TransactionState,
     meaning_of_lost_records,

@@ -7,10 +7,10 @@ from inspect import signature
 import pytest
 
 from ottla.client import Consumer, ProducerFencedError, TransactionAbortableError
-from ottla.client.accumulator import Delivery
 from ottla.client.errors import ClientError, DeadlineError, FatalTransactionError
 from ottla.client.model import GroupMetadata
 from ottla.client.producer import Producer
+from ottla.client.producing.accumulator import Delivery
 from ottla.client.transactional_producer import TransactionalProducer
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey

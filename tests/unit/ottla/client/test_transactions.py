@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from ottla.client import transactions
-from ottla.client.cluster import Cluster
+from ottla.client.connections.cluster import Cluster
 from ottla.client.transactions import (
     ActiveProducer,
     TransactionDescription,

@@ -7,7 +7,7 @@ import pytest
 from scramp import ScramMechanism as Reference
 
 from ottla.client import Admin
-from ottla.client.users import is_portable
+from ottla.client.administration.users import is_portable
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey

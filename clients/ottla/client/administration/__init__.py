@@ -1,0 +1,1 @@
+"""The requests that administer a cluster, by subject. `Admin` is their interface."""

@@ -1,0 +1,172 @@
+"""Calls to a cluster's archive (`ottla.core.extensions.archive_names`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Any, Final, TypeVar
+
+from ottla.client.administration.calls import call
+from ottla.client.connections.cluster import Cluster
+from ottla.client.errors import ConnectionLostError
+from ottla.core.backup import (
+    Action,
+    BackupStatus,
+    Expired,
+    RestorePlan,
+    RestorePoint,
+    RestoreRequest,
+    Selection,
+    TopicProgress,
+    from_json,
+)
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.extensions.archive_names import ARCHIVE, ARGUMENTS
+
+T = TypeVar("T")
+
+WORK_MS_MAX: Final = 3_600_000
+"""How long a broker may work on a call that uses the store. A new point waits for all uploads."""
+
+
+def status(cluster: Cluster) -> BackupStatus:
+    return _call(cluster, Action.STATUS, BackupStatus)
+
+
+def list_points(cluster: Cluster, cluster_id: str | None) -> list[RestorePoint]:
+    selection = Selection(cluster_id=cluster_id)
+    return [*_call(cluster, Action.LIST, tuple[RestorePoint, ...], selection)]
+
+
+def create_point(cluster: Cluster, name: str, validate_only: bool) -> RestorePoint | None:
+    selection = Selection(point_name=name)
+    points = _call(cluster, Action.CREATE, tuple[RestorePoint, ...], selection, validate_only)
+    return points[0] if points else None
+
+
+def forget_point(cluster: Cluster, name: str, validate_only: bool) -> RestorePoint:
+    return _call(cluster, Action.FORGET, RestorePoint, Selection(point_name=name), validate_only)
+
+
+def prune(cluster: Cluster, now: bool, validate_only: bool) -> int:
+    return _call(cluster, Action.PRUNE, int, Selection(is_hurried=now), validate_only)
+
+
+def undelete(cluster: Cluster, subject: str, validate_only: bool) -> str:
+    return _call(cluster, Action.UNDELETE, str, Selection(point_name=subject), validate_only)
+
+
+def take_over(cluster: Cluster, validate_only: bool) -> list[str]:
+    return [*_call(cluster, Action.TAKE_OVER, tuple[str, ...], None, validate_only)]
+
+
+def retire(cluster: Cluster, cluster_id: str, validate_only: bool) -> int:
+    return _call(cluster, Action.RETIRE, int, Selection(cluster_id=cluster_id), validate_only)
+
+
+def preview_retirement(cluster: Cluster, cluster_id: str) -> list[str]:
+    selection = Selection(cluster_id=cluster_id, lists_losses=True)
+    try:
+        return [*_call(cluster, Action.RETIRE, tuple[str, ...], selection)]
+    except DecodeError:  # 0.3.0 returns a number
+        return ["The broker does not report what only that cluster has; see 'ottla backup list'."]
+
+
+def repair(cluster: Cluster, validate_only: bool) -> list[str]:
+    return [*_call(cluster, Action.REPAIR, tuple[str, ...], None, validate_only)]
+
+
+def restore(cluster: Cluster, request: RestoreRequest) -> RestorePlan:
+    return _call(cluster, Action.RESTORE, RestorePlan, request, request.is_dry_run)
+
+
+def release(cluster: Cluster, topics: Sequence[str], validate_only: bool) -> list[str]:
+    selection = Selection(topics=tuple(topics))
+    return [*_call(cluster, Action.RELEASE, tuple[str, ...], selection, validate_only)]
+
+
+def _call(
+    cluster: Cluster,
+    action: Action,
+    result: type[T],
+    arguments: Selection | RestoreRequest | None = None,
+    validate_only: bool = True,
+    *,
+    broker_id: int | None = None,
+) -> T:
+    """Call a broker, by default the archive coordinator, which has the lowest id."""
+    timeout_ms = None if action in (Action.STATUS, Action.PROGRESS) else WORK_MS_MAX
+
+    def attempt() -> Any:
+        if broker_id is None:
+            cluster.metadata([])
+        node_id = min(cluster.brokers, default=-1) if broker_id is None else broker_id
+        try:
+            return call(
+                cluster.connection(node_id),
+                ARCHIVE + action,
+                ARGUMENTS,
+                arguments or Selection(),
+                validate_only=validate_only,
+                timeout_ms=timeout_ms,
+                if_unknown=f"broker {node_id} knows no archive; backup and restore need Ottla 0.3 "
+                "or later",
+            )
+        except ProtocolError as error:
+            if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
+                return error  # the broker has retried its store already
+            raise
+
+    found = attempt() if broker_id is not None else cluster.retry(f"backup {action}", attempt)
+    if isinstance(found, ProtocolError):
+        raise found
+    return from_json(result, found)
+
+
+def restore_progress(cluster: Cluster) -> list[TopicProgress]:
+    """The sums over the live brokers, by the name of the topic."""
+
+    def attempt() -> list[TopicProgress]:
+        cluster.metadata([])
+        if not cluster.brokers:
+            raise ConnectionLostError("no broker is in the cluster at the moment")
+        kind = tuple[TopicProgress, ...]
+        return _sums(
+            topic
+            for broker_id in sorted(cluster.brokers)
+            for topic in _call(cluster, Action.PROGRESS, kind, broker_id=broker_id)
+        )
+
+    return cluster.retry("reading the progress of restores", attempt)
+
+
+def _sums(reports: Iterable[TopicProgress]) -> list[TopicProgress]:
+    sums: dict[str, TopicProgress] = {}
+    for one in reports:
+        known = sums.get(one.name)
+        sums[one.name] = (
+            one
+            if known is None
+            else replace(
+                known,
+                is_finished=known.is_finished and one.is_finished,
+                downloaded_bytes=known.downloaded_bytes + one.downloaded_bytes,
+                total_bytes=known.total_bytes + one.total_bytes,
+                error=known.error or one.error,
+                expired=_both(known.expired, one.expired),
+            )
+        )
+    return [sums[name] for name in sorted(sums)]
+
+
+def _both(one: Expired | None, other: Expired | None) -> Expired | None:
+    if one is None or other is None:
+        return one or other
+    return replace(
+        one,
+        settings=tuple(dict.fromkeys(one.settings + other.settings)),
+        examined_count=one.examined_count + other.examined_count,
+        total_offsets=one.total_offsets + other.total_offsets,
+        expired_offsets=one.expired_offsets + other.expired_offsets,
+        expired_bytes=one.expired_bytes + other.expired_bytes,
+    )

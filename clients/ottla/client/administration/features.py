@@ -1,0 +1,147 @@
+"""The levels of metadata.version: those that each node supports, and the finalized one
+(KIP-584)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from ottla.client.configs import ResourceKind
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.connection import SOFTWARE_NAME, SOFTWARE_VERSION, Connection
+from ottla.client.errors import check_code
+from ottla.core.errors import ErrorCode
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
+from ottla.protocol.messages.api_versions_response import ApiVersionsResponse
+from ottla.protocol.messages.describe_configs_request import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+)
+from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
+from ottla.protocol.messages.update_features_request import (
+    FeatureUpdateKey,
+    UpdateFeaturesRequest,
+)
+from ottla.protocol.messages.update_features_response import UpdateFeaturesResponse
+
+METADATA_VERSION: Final = "metadata.version"
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerLevels:
+    """The software version and the levels of one broker. `version` is None if the broker does not
+    report it, like those of the first release."""
+
+    version: str | None
+    level_min: int
+    level_max: int
+    finalized: int
+
+
+@dataclass(frozen=True, slots=True)
+class NodeLevels:
+    """The software version and the levels of a controller that is not a broker."""
+
+    version: str
+    level_min: int
+    level_max: int
+
+
+def describe_levels(cluster: Cluster) -> Mapping[int, BrokerLevels]:
+    """The levels of every running broker, by broker id."""
+
+    def attempt() -> dict[int, BrokerLevels]:
+        # After a failure, ask all brokers again: a broker that has stopped is absent from the new
+        # metadata.
+        cluster.metadata([])
+        return {one: _levels_of(cluster.connection(one), one) for one in sorted(cluster.brokers)}
+
+    return cluster.retry("describing the features of the brokers", attempt)
+
+
+def finalized_level(cluster: Cluster) -> int:
+    """The cluster's metadata.version, or 0 if it has none."""
+    request = ApiVersionsRequest(SOFTWARE_NAME, SOFTWARE_VERSION)
+    found = cluster.retry(
+        "describing the features of the cluster",
+        lambda: cluster.ask(ApiKey.API_VERSIONS, request, ApiVersionsResponse),
+    )
+    finalized = {one.name: one.max_version_level for one in found.finalized_features}
+    return finalized.get(METADATA_VERSION, 0)
+
+
+def _levels_of(connection: Connection, broker_id: int) -> BrokerLevels:
+    request = ApiVersionsRequest(SOFTWARE_NAME, SOFTWARE_VERSION)
+    found = connection.request(ApiKey.API_VERSIONS, request, ApiVersionsResponse)
+    check_code(found.error_code, f"the features of broker {broker_id}")
+    supported = {one.name: one for one in found.supported_features}[METADATA_VERSION]
+    finalized = {one.name: one.max_version_level for one in found.finalized_features}
+    return BrokerLevels(
+        _version_of(connection, broker_id),
+        supported.min_version,
+        supported.max_version,
+        finalized[METADATA_VERSION],
+    )
+
+
+def _version_of(connection: Connection, broker_id: int) -> str | None:
+    resource = DescribeConfigsResource(ResourceKind.BROKER, str(broker_id), ["ottla.version"])
+    found = connection.request(
+        ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest([resource]), DescribeConfigsResponse
+    )
+    return next((one.value for result in found.results for one in result.configs), None)
+
+
+def describe_controller_levels(
+    cluster: Cluster, node_ids: Iterable[int]
+) -> Mapping[int, NodeLevels]:
+    """The levels of controllers, which brokers know from the active controller. Brokers and active
+    controllers of the first release do not know them. The result then lacks these controllers."""
+    wanted = list(node_ids)
+
+    def attempt() -> dict[int, NodeLevels]:
+        found: dict[int, NodeLevels] = {}
+        cluster.metadata([])
+        for broker_id in sorted(cluster.brokers):
+            missing = [one for one in wanted if one not in found]
+            if not missing:
+                break
+            found |= _levels_of_controllers(cluster.connection(broker_id), missing)
+        return found
+
+    return cluster.retry("describing the levels of the controllers", attempt)
+
+
+def _levels_of_controllers(connection: Connection, node_ids: list[int]) -> dict[int, NodeLevels]:
+    resources = [DescribeConfigsResource(ResourceKind.BROKER, str(one)) for one in node_ids]
+    response = connection.request(
+        ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest(resources), DescribeConfigsResponse
+    )
+    found = {}
+    for result in response.results:
+        if result.error_code == ErrorCode.INVALID_REQUEST:
+            continue  # the broker does not know this controller
+        check_code(result.error_code, f"controller {result.resource_name}", result.error_message)
+        entries = {one.name: one.value or "" for one in result.configs}
+        found[int(result.resource_name)] = NodeLevels(
+            entries["ottla.version"],
+            int(entries["ottla.level.min"]),
+            int(entries["ottla.level.max"]),
+        )
+    return found
+
+
+def finalize_level(cluster: Cluster, level: int, timeout_ms: int, *, validate_only: bool) -> None:
+    """Raise metadata.version to `level`. INVALID_UPDATE_VERSION names the nodes that do not support
+    it."""
+
+    def attempt() -> None:
+        request = UpdateFeaturesRequest(
+            timeout_ms, [FeatureUpdateKey(METADATA_VERSION, level)], validate_only
+        )
+        response = cluster.ask(ApiKey.UPDATE_FEATURES, request, UpdateFeaturesResponse)
+        check_code(response.error_code, METADATA_VERSION, response.error_message)
+
+    cluster.retry(f"finalizing {METADATA_VERSION} {level}", attempt)

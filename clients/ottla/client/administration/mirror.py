@@ -1,0 +1,260 @@
+"""Calls to a cluster's mirror links (`ottla.core.mirror`), and the comparison of both sides."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, TypeVar
+
+from ottla.client.administration.calls import call
+from ottla.client.configs import ConfigResource, ResourceKind, describe_configs
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.connection import Connection
+from ottla.core.backup import as_json, from_json
+from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
+from ottla.core.extensions.archive_names import MIRROR, MIRROR_ARGUMENTS, MIRROR_SETTING
+from ottla.core.mirror import (
+    STOPPED,
+    Action,
+    Comparison,
+    Link,
+    LinkPlan,
+    LinkRequest,
+    LinkStatus,
+    RecordComparison,
+    RecordRange,
+    Selection,
+)
+from ottla.core.mirror_switch import (
+    ReverseReport,
+    ReverseRequest,
+    SwitchError,
+    SwitchReport,
+    SwitchRequest,
+)
+
+T = TypeVar("T")
+
+ARGUMENT_CHARACTERS_MAX: Final = 32_767
+"""The limit of a string in Kafka's protocol."""
+WORK_MS_MAX: Final = 120_000
+"""How long a broker may work on a call that waits for the source."""
+TOPICS_PER_CALL: Final = 100
+POLL_MS: Final = 500
+
+
+def ask(
+    cluster: Cluster,
+    action: Action,
+    arguments: object,
+    result: type[T],
+    *,
+    validate_only: bool = True,
+    connect: Callable[[], Connection] | None = None,
+) -> T:
+    """Call the broker that `connect` returns, by default any broker."""
+    if len(json.dumps(arguments, default=as_json)) > ARGUMENT_CHARACTERS_MAX:
+        raise ConfigError(
+            f"the call has more than {ARGUMENT_CHARACTERS_MAX} characters; name fewer topics, or "
+            "trust only the source's own authority. Public authorities need no trust store"
+        )
+
+    def attempt() -> Any:
+        try:
+            return call(
+                (connect or cluster.control)(),
+                MIRROR + action,
+                MIRROR_ARGUMENTS,
+                arguments,
+                validate_only=validate_only,
+                timeout_ms=None if action in (Action.LIST, Action.STATUS) else WORK_MS_MAX,
+                if_unknown="this cluster has no mirroring: it is a Kafka, or Ottla 0.3 or older; "
+                "connect to the cluster that receives the copy, which needs Ottla 0.4 or later",
+            )
+        except ProtocolError as error:
+            if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
+                raise OttlaError(error.message) from error  # the source has failed
+            raise
+
+    return from_json(result, cluster.retry(f"mirror {action}", attempt))
+
+
+def links(cluster: Cluster) -> list[Link]:
+    return [*ask(cluster, Action.LIST, Selection(), tuple[Link, ...])]
+
+
+def define(cluster: Cluster, action: str, request: LinkRequest, validate_only: bool) -> LinkPlan:
+    links(cluster)  # a broker without mirroring could log the secret as an unknown setting
+    return ask(cluster, Action(action), request, LinkPlan, validate_only=validate_only)
+
+
+def change(
+    cluster: Cluster,
+    action: str,
+    name: str,
+    topics: Sequence[str],
+    validate_only: bool,
+    copies_anew: bool = False,
+) -> Link:
+    selection = Selection(name=name, topics=tuple(topics), copies_anew=copies_anew)
+    return ask(cluster, Action(action), selection, Link, validate_only=validate_only)
+
+
+def switch(
+    cluster: Cluster,
+    action: str,
+    name: str,
+    topics: Sequence[str],
+    *,
+    validate_only: bool,
+    allow_members: bool = False,
+    keep_offsets: bool = False,
+) -> SwitchReport:
+    request = SwitchRequest(
+        name=name, topics=tuple(topics), allows_members=allow_members, keeps_offsets=keep_offsets
+    )
+    report = ask(cluster, Action(action), request, SwitchReport, validate_only=validate_only)
+    if report.obstacles:
+        raise SwitchError(report)
+    return report
+
+
+def reverse(cluster: Cluster, request: ReverseRequest, validate_only: bool) -> ReverseReport:
+    links(cluster)  # as in `define`
+    report = ask(cluster, Action.REVERSE, request, ReverseReport, validate_only=validate_only)
+    if report.obstacles:
+        raise SwitchError(report)
+    return report
+
+
+def status(cluster: Cluster, name: str, topics: Sequence[str]) -> LinkStatus:
+    return ask(cluster, Action.STATUS, Selection(name=name, topics=tuple(topics)), LinkStatus)
+
+
+@dataclass(frozen=True, slots=True)
+class TopicMirror:
+    state: str
+    link: str
+
+
+def of_topic(cluster: Cluster, topic: str) -> TopicMirror | None:
+    try:
+        found = describe_configs(
+            cluster, ConfigResource(ResourceKind.TOPIC, topic), [MIRROR_SETTING]
+        )
+    except ProtocolError as error:
+        if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            raise
+        return None
+    text = next((one.value for one in found if one.name == MIRROR_SETTING), None)
+    return TopicMirror(*text.split(" ", 1)) if text else None
+
+
+@dataclass(slots=True, kw_only=True)
+class Verification:
+    """The result of comparing a link's topics with the source."""
+
+    topic_count: int = 0
+    partition_count: int = 0
+    equal_records: int = 0
+    compacted_records: int = 0
+    """Records of compacted topics that only one side still has."""
+    equal_group_offsets: int = 0
+    differences: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def is_equal(self) -> bool:
+        return not self.differences
+
+
+def verify(
+    cluster: Cluster,
+    name: str,
+    topics: Sequence[str],
+    patience_ms: int,
+    on_progress: Callable[[int, int], None] | None,
+) -> Verification:
+    """Compare the records that the source has at the start, so a growing source cannot delay the
+    end. What the link has yet to copy becomes a difference after `patience_ms`."""
+    deadline_ms = cluster.now_ms() + patience_ms
+
+    def compare(names: tuple[str, ...]) -> Comparison:
+        while True:
+            part = ask(cluster, Action.VERIFY, Selection(name=name, topics=names), Comparison)
+            if not part.differences or cluster.now_ms() >= deadline_ms:
+                return part
+            cluster.pause(POLL_MS)
+
+    missing = () if topics else compare(()).differences
+    known = status(cluster, name, topics).topics
+    found = Verification(topic_count=len(known), differences=[*missing])
+    found.differences += [f"{t.name} is stopped: {t.reason}" for t in known if t.state == STOPPED]
+    if not known:
+        found.differences.append("the link has no topic so far")
+    ranges: list[RecordRange] = []
+    for start in range(0, len(known), TOPICS_PER_CALL):
+        part = compare(tuple(one.name for one in known[start : start + TOPICS_PER_CALL]))
+        ranges += part.ranges
+        found.equal_group_offsets += part.equal_group_offsets
+        found.differences += part.differences
+        found.notes += [one for one in part.notes if one not in found.notes]
+    found.partition_count = len(ranges)
+    _compare_records(cluster, ranges, found, patience_ms, on_progress)
+    return found
+
+
+def _compare_records(
+    cluster: Cluster,
+    ranges: Sequence[RecordRange],
+    found: Verification,
+    patience_ms: int,
+    on_progress: Callable[[int, int], None] | None,
+) -> None:
+    left = [*ranges]
+    done, total = 0, sum(one.end_offset - one.start_offset for one in left)
+    moved_ms = cluster.now_ms()
+    while left:
+        current, left, done_before = left, [], done
+        for one in current:
+            step = _step(cluster, one)
+            found.equal_records += step.equal_records
+            found.compacted_records += step.compacted_records
+            reached = one.end_offset if step.difference else min(step.next_offset, one.end_offset)
+            if step.difference:
+                found.differences.append(f"{one.topic}-{one.partition}: {step.difference}")
+            elif reached < one.end_offset:
+                left.append(replace(one, start_offset=reached))
+            done += reached - one.start_offset
+            if on_progress and total:
+                on_progress(done, total)
+        if done > done_before:
+            moved_ms = cluster.now_ms()
+        elif cluster.now_ms() - moved_ms >= patience_ms:
+            break
+        else:
+            cluster.pause(POLL_MS)
+    found.differences += [
+        f"{one.topic}-{one.partition}: the copy lacks the offsets {one.start_offset} to "
+        f"{one.end_offset - 1}"
+        for one in left
+    ]
+
+
+def _step(cluster: Cluster, part: RecordRange) -> RecordComparison:
+    is_retry = False
+
+    def leader() -> Connection:
+        nonlocal is_retry
+        if is_retry or part.topic not in cluster.topics:
+            cluster.refresh([part.topic])
+        is_retry = True
+        known = cluster.leader(part.topic, part.partition)
+        if known is None or known.leader_id is None:
+            raise ProtocolError(
+                ErrorCode.LEADER_NOT_AVAILABLE, f"{part.topic}-{part.partition} has no leader"
+            )
+        return cluster.connection(known.leader_id)
+
+    return ask(cluster, Action.VERIFY_RECORDS, part, RecordComparison, connect=leader)

@@ -1,0 +1,118 @@
+"""The calls that state goals and move replicas (`ottla.core.moves`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from ottla.client.administration.calls import call
+from ottla.client.administration.features import finalized_level
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.errors import UnsupportedApiError
+from ottla.core.backup import from_json
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.archive_names import MOVES, MOVES_ARGUMENTS
+from ottla.core.moves import (
+    LEVEL,
+    PARTITIONS_MAX,
+    Action,
+    Arguments,
+    Assignment,
+    Goal,
+    Holdings,
+    Loss,
+    MoveStatus,
+)
+from ottla.core.reassignment.planner import Change
+
+
+def has_goals(cluster: Cluster) -> bool:
+    if finalized_level(cluster) < LEVEL:
+        return False
+    try:
+        status(cluster)
+    except UnsupportedApiError:  # Apache Kafka has such levels too
+        return False
+    return True
+
+
+def status(cluster: Cluster) -> MoveStatus:
+    return from_json(MoveStatus, _call(cluster, Action.STATUS, Arguments(), validate_only=True))
+
+
+def holdings(cluster: Cluster, broker_id: int) -> Holdings:
+    arguments = Arguments(broker_id=broker_id)
+    return from_json(Holdings, _call(cluster, Action.HOLDINGS, arguments, validate_only=True))
+
+
+def set_goals(
+    cluster: Cluster, goals: Sequence[Goal], rate: int | None, validate_only: bool
+) -> list[Change]:
+    arguments = Arguments(goals=tuple(goals), rate=rate)
+    found = _call(cluster, Action.SET_GOALS, arguments, validate_only)
+    return [from_json(Change, one) for one in found]
+
+
+def withdraw_goals(cluster: Cluster, topics: Sequence[str], validate_only: bool) -> list[Goal]:
+    found = _call(cluster, Action.WITHDRAW_GOALS, Arguments(topics=tuple(topics)), validate_only)
+    return [from_json(Goal, one) for one in found]
+
+
+def reassign(
+    cluster: Cluster,
+    targets: Mapping[TopicPartition, Sequence[int]],
+    rate: int | None,
+    validate_only: bool,
+) -> list[Change]:
+    if len(targets) > PARTITIONS_MAX and not validate_only:  # each call checks only its own part
+        reassign(cluster, targets, rate, validate_only=True)
+    changes = []
+    for part in _parts([Assignment(*key, tuple(targets[key])) for key in sorted(targets)]):
+        found = _call(
+            cluster, Action.REASSIGN, Arguments(partitions=part, rate=rate), validate_only
+        )
+        changes += [from_json(Change, one) for one in found]
+    return changes
+
+
+def losses(cluster: Cluster, broker_id: int) -> list[Loss]:
+    found = _call(cluster, Action.GIVE_UP, Arguments(broker_id=broker_id), validate_only=True)
+    return [from_json(Loss, one) for one in found]
+
+
+def give_up(
+    cluster: Cluster, broker_id: int, partitions: Sequence[TopicPartition], validate_only: bool
+) -> None:
+    for part in _parts([Assignment(*key) for key in partitions]):
+        _call(
+            cluster, Action.GIVE_UP, Arguments(broker_id=broker_id, partitions=part), validate_only
+        )
+
+
+def _parts(assignments: Sequence[Assignment]) -> Iterator[tuple[Assignment, ...]]:
+    for start in range(0, len(assignments), PARTITIONS_MAX):
+        yield tuple(assignments[start : start + PARTITIONS_MAX])
+
+
+def _call(cluster: Cluster, action: Action, arguments: Arguments, validate_only: bool) -> Any:
+    def attempt() -> Any:
+        try:
+            return call(
+                cluster.control(),
+                MOVES + action,
+                MOVES_ARGUMENTS,
+                arguments,
+                validate_only=validate_only,
+                timeout_ms=None,
+                if_unknown="the broker has no goals, which need Ottla 0.5.0 or later",
+            )
+        except ProtocolError as error:
+            if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                return error  # final, since the active controller has decided it
+            raise
+
+    result = cluster.retry("asking the active controller about moves", attempt)
+    if isinstance(result, ProtocolError):
+        raise result
+    return result

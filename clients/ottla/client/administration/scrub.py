@@ -1,0 +1,95 @@
+"""Calls to the scrubbers of a cluster's brokers (`ottla.core.scrub`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from ottla.client.administration.calls import call
+from ottla.client.connections.cluster import Cluster
+from ottla.client.errors import AuthenticationError
+from ottla.core.backup import from_json
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.extensions.archive_names import SCRUB, SCRUB_ARGUMENTS
+from ottla.core.scrub import Action, Arguments, DamagedRange, ScrubStatus
+
+GIVE_UP_MS_MAX: Final = 600_000
+"""Each replica may have to rewrite a segment."""
+
+
+def on_each(
+    cluster: Cluster,
+    registered: Iterable[int],
+    action: str,
+    topic: str | None,
+    broker_id: int | None,
+    validate_only: bool,
+) -> list[ScrubStatus]:
+    """A broker that is down or too old has a status with an `error`, and stops no other one."""
+    cluster.retry("finding the brokers", lambda: cluster.metadata([]))
+    brokers = sorted({*registered, *cluster.brokers})
+    if broker_id is not None and broker_id not in brokers:
+        raise ProtocolError(
+            ErrorCode.BROKER_ID_NOT_REGISTERED, f"the cluster has no broker {broker_id}"
+        )
+    found = []
+    for one in brokers if broker_id is None else [broker_id]:
+        try:
+            if one not in cluster.brokers:
+                raise OttlaError("it is stopped or fenced")
+            result = _call(cluster, one, Action(action), Arguments(topic=topic), validate_only)
+            found.append(from_json(ScrubStatus, result))
+        except (ProtocolError, AuthenticationError):
+            raise
+        except OttlaError as error:
+            found.append(ScrubStatus(broker_id=one, error=str(error)))
+    return found
+
+
+def give_up(
+    cluster: Cluster,
+    topic: str,
+    partition: int,
+    offset: int,
+    *,
+    force: bool,
+    marker: str | None,
+    validate_only: bool,
+) -> list[DamagedRange]:
+    """The first broker that has the damage gives it up for all replicas."""
+    arguments = Arguments(
+        topic=topic, partition=partition, offset=offset, force=force, marker=marker
+    )
+    cluster.topics.pop(topic, None)  # its replicas may have moved
+    partitions = cluster.topic(topic, wait_ms=1_000).partitions
+    if not 0 <= partition < len(partitions):
+        raise ProtocolError(
+            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+            f"{topic} has no partition {partition}; its last one is {len(partitions) - 1}",
+        )
+    for one in partitions:
+        if one.index == partition:
+            for broker_id in sorted(one.replicas, key=lambda replica: replica != one.leader_id):
+                if broker_id in cluster.brokers:
+                    result = _call(cluster, broker_id, Action.GIVE_UP, arguments, validate_only)
+                    if result is not None:
+                        return [*from_json(tuple[DamagedRange, ...], result)]
+    raise ProtocolError(
+        ErrorCode.RESOURCE_NOT_FOUND,
+        f"no running broker has damage at offset {offset} of {topic}-{partition}: 'ottla scrub "
+        "status' lists the damaged ranges",
+    )
+
+
+def _call(
+    cluster: Cluster, broker_id: int, action: Action, arguments: Arguments, validate_only: bool
+) -> Any:
+    return call(
+        cluster.connection(broker_id),
+        SCRUB + action,
+        SCRUB_ARGUMENTS,
+        arguments,
+        validate_only=validate_only,
+        timeout_ms=GIVE_UP_MS_MAX if action is Action.GIVE_UP else None,
+        if_unknown=f"broker {broker_id} has no scrubber, which needs Ottla 0.4 or later",
+    )

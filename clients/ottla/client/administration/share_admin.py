@@ -1,0 +1,180 @@
+"""Administration of share groups: their start offsets, their lag and their records in flight."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import TypeVar
+
+from ottla.client.configs import ResourceKind
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.coordinator import GroupCoordinatorLink
+from ottla.client.connections.leaders import TopicPartition, indexes_by_topic, partition_subject
+from ottla.client.errors import ConnectionLostError, check_code, protocol_error
+from ottla.client.model import ShareOffset
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.extensions.in_flight import (
+    ENTRIES_PER_REQUEST_MAX,
+    InFlight,
+    entry_name,
+    partition_named,
+)
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.alter_share_group_offsets_request import (
+    AlterShareGroupOffsetsRequest,
+    AlterShareGroupOffsetsRequestPartition,
+    AlterShareGroupOffsetsRequestTopic,
+)
+from ottla.protocol.messages.alter_share_group_offsets_response import (
+    AlterShareGroupOffsetsResponse,
+)
+from ottla.protocol.messages.delete_share_group_offsets_request import (
+    DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsRequestTopic,
+)
+from ottla.protocol.messages.delete_share_group_offsets_response import (
+    DeleteShareGroupOffsetsResponse,
+)
+from ottla.protocol.messages.describe_configs_request import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+)
+from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
+from ottla.protocol.messages.describe_share_group_offsets_request import (
+    DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequestGroup,
+)
+from ottla.protocol.messages.describe_share_group_offsets_response import (
+    DescribeShareGroupOffsetsResponse,
+)
+
+_Result = TypeVar("_Result")
+
+
+def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, ShareOffset]:
+    """The start offset and the lag of each partition that a share group has subscribed to."""
+    request = DescribeShareGroupOffsetsRequest(
+        [DescribeShareGroupOffsetsRequestGroup(group_id, None)]
+    )
+
+    def attempt(link: GroupCoordinatorLink) -> dict[TopicPartition, ShareOffset]:
+        group = link.ask(
+            ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, DescribeShareGroupOffsetsResponse
+        ).groups[0]
+        link.check(group.error_code, message=group.error_message)
+        found = {}
+        for topic in group.topics:
+            for one in topic.partitions:
+                partition = (topic.topic_name, one.partition_index)
+                link.check(one.error_code, partition_subject(*partition), one.error_message)
+                found[partition] = ShareOffset(
+                    one.start_offset if one.start_offset >= 0 else None,
+                    one.lag if one.lag >= 0 else None,
+                )
+        return found
+
+    return _at_coordinator(cluster, group_id, "reading the offsets", attempt)
+
+
+def set_share_offsets(
+    cluster: Cluster, group_id: str, offsets: Mapping[TopicPartition, int]
+) -> None:
+    """See `Admin.set_share_offsets`."""
+    request = AlterShareGroupOffsetsRequest(group_id)
+    for name, indexes in indexes_by_topic(sorted(offsets)).items():
+        partitions = [AlterShareGroupOffsetsRequestPartition(i, offsets[name, i]) for i in indexes]
+        request.topics.append(AlterShareGroupOffsetsRequestTopic(name, partitions))
+
+    def attempt(link: GroupCoordinatorLink) -> ProtocolError | None:
+        response = link.ask(
+            ApiKey.ALTER_SHARE_GROUP_OFFSETS, request, AlterShareGroupOffsetsResponse
+        )
+        link.check(response.error_code, message=response.error_message)
+        return _first_unknown(
+            link,
+            (
+                (p.error_code, partition_subject(t.topic_name, p.partition_index), p.error_message)
+                for t in response.responses
+                for p in t.partitions
+            ),
+        )
+
+    if failure := _at_coordinator(cluster, group_id, "setting the offsets", attempt):
+        raise failure
+
+
+def delete_share_offsets(cluster: Cluster, group_id: str, topics: Iterable[str]) -> None:
+    """See `Admin.delete_share_offsets`."""
+    request = DeleteShareGroupOffsetsRequest(
+        group_id, [DeleteShareGroupOffsetsRequestTopic(name) for name in topics]
+    )
+
+    def attempt(link: GroupCoordinatorLink) -> ProtocolError | None:
+        response = link.ask(
+            ApiKey.DELETE_SHARE_GROUP_OFFSETS, request, DeleteShareGroupOffsetsResponse
+        )
+        link.check(response.error_code, message=response.error_message)
+        return _first_unknown(
+            link,
+            (
+                (t.error_code, f"topic '{t.topic_name}'", t.error_message)
+                for t in response.responses
+            ),
+        )
+
+    if failure := _at_coordinator(cluster, group_id, "deleting offsets", attempt):
+        raise failure
+
+
+def records_in_flight(
+    cluster: Cluster, group_id: str, partitions: Collection[TopicPartition]
+) -> dict[TopicPartition, InFlight]:
+    """See `Admin.records_in_flight`. Each leader is asked once."""
+    topics = {topic for topic, _ in partitions}
+    cluster.retry("looking up leaders", lambda: cluster.refresh(topics))
+    by_leader: dict[int, list[str]] = defaultdict(list)
+    for partition in partitions:
+        known = cluster.leader(*partition)
+        if known is not None and known.leader_id is not None:
+            by_leader[known.leader_id].append(entry_name(*partition))
+    found: dict[TopicPartition, InFlight] = {}
+    for leader_id, names in by_leader.items():
+        for at in range(0, len(names), ENTRIES_PER_REQUEST_MAX):
+            some = names[at : at + ENTRIES_PER_REQUEST_MAX]
+            resource = DescribeConfigsResource(ResourceKind.GROUP, group_id, some)
+            try:
+                response = cluster.connection(leader_id).request(
+                    ApiKey.DESCRIBE_CONFIGS,
+                    DescribeConfigsRequest([resource]),
+                    DescribeConfigsResponse,
+                )
+            except ConnectionLostError:
+                break
+            result = response.results[0]
+            check_code(result.error_code, f"group '{group_id}'", result.error_message)
+            for entry in result.configs:
+                if entry.value and (named := partition_named(entry.name)):
+                    found[named] = InFlight.decode(entry.value)
+    return found
+
+
+def _at_coordinator(
+    cluster: Cluster, group_id: str, what: str, attempt: Callable[[GroupCoordinatorLink], _Result]
+) -> _Result:
+    link = GroupCoordinatorLink(cluster, group_id)
+    try:
+        return cluster.retry(f"{what} of {link.subject}", lambda: attempt(link))
+    finally:
+        link.forget()
+
+
+def _first_unknown(
+    link: GroupCoordinatorLink, results: Iterable[tuple[int, str, str | None]]
+) -> ProtocolError | None:
+    """Raise the first error among (code, subject, message). If that is an unknown topic, return it
+    instead, so that it is not retried."""
+    for code, subject, message in results:
+        if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            return protocol_error(code, subject, message)
+        link.check(code, subject, message)
+    return None

@@ -1,0 +1,131 @@
+"""Describes, adds and removes users who authenticate with a password (KIP-554).
+
+Kafka's controller refuses a request that changes two mechanisms of a user, so each has its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from ottla.client.connections.cluster import Change, Cluster
+from ottla.client.errors import check_code, protocol_error
+from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.security.scram import ITERATIONS, ScramMechanism, new_salt, salted_password
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.alter_user_scram_credentials_request import (
+    AlterUserScramCredentialsRequest,
+    ScramCredentialDeletion,
+    ScramCredentialUpsertion,
+)
+from ottla.protocol.messages.alter_user_scram_credentials_response import (
+    AlterUserScramCredentialsResponse,
+)
+from ottla.protocol.messages.describe_user_scram_credentials_request import (
+    DescribeUserScramCredentialsRequest,
+    UserName,
+)
+from ottla.protocol.messages.describe_user_scram_credentials_response import (
+    DescribeUserScramCredentialsResponse,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class UserDescription:
+    """A user, and how often the password was hashed for each mechanism that can be used."""
+
+    name: str
+    iterations: Mapping[ScramMechanism, int]
+
+
+def describe_users(cluster: Cluster, names: Sequence[str] | None) -> list[UserDescription]:
+    """The users that have a password, by name. None means all users; names without a password are
+    left out."""
+    wanted = None if names is None else [UserName(name) for name in dict.fromkeys(names)]
+    request = DescribeUserScramCredentialsRequest(wanted)
+
+    def attempt() -> list[UserDescription]:
+        response = cluster.ask(
+            ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, request, DescribeUserScramCredentialsResponse
+        )
+        check_code(response.error_code, "users", response.error_message)
+        found = []
+        for result in response.results:
+            if result.error_code == ErrorCode.RESOURCE_NOT_FOUND:
+                continue
+            check_code(result.error_code, f"user '{result.user}'", result.error_message)
+            iterations = {
+                ScramMechanism(one.mechanism): one.iterations for one in result.credential_infos
+            }
+            found.append(UserDescription(result.user, iterations))
+        return sorted(found, key=lambda user: user.name)
+
+    return cluster.retry("describing users", attempt)
+
+
+def set_password(
+    cluster: Cluster,
+    name: str,
+    password: str,
+    mechanisms: Sequence[ScramMechanism],
+    iterations: int = ITERATIONS,
+) -> None:
+    """Add a user, or change the user's password. The cluster receives only salted hashes.
+
+    The old password is removed for the other mechanisms. ConfigError: the password is empty.
+    """
+    if not password:
+        raise ConfigError("the password is empty")
+    if not mechanisms:
+        raise ConfigError("a password needs at least one mechanism")
+    for mechanism in mechanisms:
+        salt = new_salt()
+        salted = salted_password(mechanism, password, salt, iterations)
+        credential = ScramCredentialUpsertion(name, mechanism, iterations, salt, salted)
+        request = AlterUserScramCredentialsRequest([], [credential])
+        _alter(cluster, Change(cluster, ErrorCode.NONE), request, "setting a password")
+    for other in set(ScramMechanism).difference(mechanisms):
+        # Asking first would need the right to describe users, and a broker that is up to date.
+        request = AlterUserScramCredentialsRequest([ScramCredentialDeletion(name, other)], [])
+        try:
+            _alter(cluster, Change(cluster, ErrorCode.NONE), request, "removing the old password")
+        except ProtocolError as error:
+            if error.code is not ErrorCode.RESOURCE_NOT_FOUND:
+                raise
+
+
+def delete_user(cluster: Cluster, name: str) -> None:
+    """Remove the password of a user, for all mechanisms. ProtocolError RESOURCE_NOT_FOUND."""
+    found = describe_users(cluster, [name])
+    if not found:
+        raise protocol_error(ErrorCode.RESOURCE_NOT_FOUND, f"user '{name}'")
+    for mechanism in found[0].iterations:
+        request = AlterUserScramCredentialsRequest([ScramCredentialDeletion(name, mechanism)], [])
+        change = Change(cluster, ErrorCode.RESOURCE_NOT_FOUND)
+        _alter(cluster, change, request, "removing a user")
+
+
+def is_portable(password: str) -> bool:
+    """Whether every client can use a password. Some clients change it by SASLprep (RFC 5802) before
+    they hash it, and Kafka's do not."""
+    from scramp import ScramException
+    from scramp.utils import saslprep
+
+    try:
+        return bool(saslprep(password) == password)
+    except ScramException:
+        return False
+
+
+def _alter(
+    cluster: Cluster, change: Change, request: AlterUserScramCredentialsRequest, what: str
+) -> None:
+    def attempt() -> None:
+        response = change.ask(
+            ApiKey.ALTER_USER_SCRAM_CREDENTIALS, request, AlterUserScramCredentialsResponse
+        )
+        for result in response.results:
+            if not change.was_made(result.error_code):
+                check_code(result.error_code, f"user '{result.user}'", result.error_message)
+
+    cluster.retry(what, attempt)

@@ -1,0 +1,1 @@
+"""Connects to brokers, and routes requests to leaders and coordinators."""

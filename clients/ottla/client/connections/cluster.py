@@ -1,0 +1,371 @@
+"""What a client knows about its cluster (brokers, topics and leaders), and how it retries.
+
+Requests that any broker can serve use one *control* connection. Records use separate connections,
+one per broker, so that no request waits behind a long poll.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from types import TracebackType
+from typing import Self, TypeVar
+
+from ottla.client.connections.connection import Address, Connection
+from ottla.client.errors import (
+    ConnectionLostError,
+    DeadlineError,
+    NoClusterError,
+    protocol_error,
+    sentence,
+)
+from ottla.client.model import PartitionDescription, TopicDescription
+from ottla.client.network import CLOSED, SocketNetwork
+from ottla.client.options import BACKOFF_MS_MAX, BACKOFF_MS_MIN, ClientOptions
+from ottla.core.backoff import Backoff
+from ottla.core.errors import ConfigError, DecodeError, ErrorCode, OttlaError, ProtocolError
+from ottla.protocol.api import ApiKey
+from ottla.protocol.message import Message
+from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
+from ottla.protocol.messages.metadata_response import (
+    MetadataResponse,
+    MetadataResponseTopic,
+)
+
+Result = TypeVar("Result")
+Response = TypeVar("Response", bound=Message)
+
+DEFAULT_PORT = 9092
+
+
+class ClientContext:
+    """A context manager that calls `_finish` at the end."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        self._finish(has_failed=kind is not None)
+
+    def _finish(self, *, has_failed: bool) -> None:
+        """Close the client. `has_failed`: an exception leaves the ``with`` statement."""
+        raise NotImplementedError
+
+
+def parse_bootstrap(text: str) -> list[Address]:
+    """Parse ``host:port,host:port`` into addresses. The port is optional.
+
+    An IPv6 address with a port needs brackets. ConfigError names the invalid address.
+    """
+    addresses: list[Address] = []
+    for part in text.split(","):
+        entry = part.strip()
+        if not entry:
+            continue
+        if entry.startswith("["):
+            host, _, port = entry[1:].partition("]")
+            port = port.removeprefix(":")
+        elif entry.count(":") > 1:
+            host, port = entry, ""
+        else:
+            host, _, port = entry.partition(":")
+        number = int(port) if port.isascii() and port.isdigit() else (0 if port else DEFAULT_PORT)
+        if not host or "/" in entry or not 1 <= number <= 65535:
+            raise ConfigError(
+                f"'{entry}' is not a bootstrap address; write host:port, and put commas between "
+                "several"
+            )
+        addresses.append(Address(host, number))
+    if not addresses:
+        raise ConfigError(
+            "no bootstrap address is given; write host:port, for example 127.0.0.1:9092"
+        )
+    return addresses
+
+
+class Cluster(ClientContext):
+    """The connections and metadata of one client. Only one thread may use it."""
+
+    def __init__(self, bootstrap: str, options: ClientOptions) -> None:
+        self.options = options
+        self.bootstrap = parse_bootstrap(bootstrap)
+        self.brokers: dict[int, Address] = {}
+        self.topics: dict[str, TopicDescription] = {}
+        self.stale = True
+        """Whether the metadata may be outdated, because an error contradicts it. `refresh` clears
+        this."""
+        self._control: Connection | None = None
+        self._connections: dict[int, Connection] = {}
+        self._rotation = 0
+        self._was_connected = False
+
+    def _finish(self, *, has_failed: bool) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close every connection."""
+        for connection in [self._control, *self._connections.values()]:
+            if connection is not None:
+                connection.close()
+        self._control = None
+        self._connections.clear()
+
+    def now_ms(self) -> int:
+        return self.options.clock.now_ms()
+
+    def control(self) -> Connection:
+        """A connection to any broker. NoClusterError: no broker responds."""
+        if self._control is not None and not self._control.closed:
+            return self._control
+        candidates = list(dict.fromkeys([*self.brokers.values(), *self.bootstrap]))
+        reasons: dict[str, None] = {}
+        for attempt in range(len(candidates)):
+            address = candidates[(self._rotation + attempt) % len(candidates)]
+            try:
+                self._control = self._connect(address)
+            except ConnectionLostError as error:
+                reasons[str(error)] = None
+                continue
+            # If this connection fails later, the next attempt begins with another broker.
+            self._rotation += attempt + 1
+            self._was_connected = True
+            return self._control
+        raise self._no_cluster(", ".join(map(str, candidates)), reasons)
+
+    def _connect(self, address: Address) -> Connection:
+        return Connection.open(address, self.options)
+
+    def _no_cluster(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
+        remedy = "start one with 'ottla up', or name another with --bootstrap"
+        network = self.options.network
+        if isinstance(network, SocketNetwork) and network.uses_tls:
+            if any(CLOSED in reason or "_ALERT_" in reason for reason in reasons):
+                remedy = (
+                    "the broker may need a client certificate (--tls-cert, --tls-key), or refuse "
+                    "this one or its user; the broker's log has the cause"
+                )
+        elif CLOSED in reasons:
+            remedy += "; if the port uses TLS, add --tls-ca"
+        return NoClusterError(f"no cluster answers at {addresses} ({'; '.join(reasons)}): {remedy}")
+
+    def ask(self, key: ApiKey, message: Message, response_type: type[Response]) -> Response:
+        """Send a request to any broker, without retries."""
+        return self.control().request(key, message, response_type)
+
+    def connection(self, node_id: int) -> Connection:
+        """The connection for records to one broker. ConnectionLostError: it cannot be opened."""
+        found = self._connections.get(node_id)
+        if found is not None and not found.closed:
+            return found
+        address = self.brokers.get(node_id)
+        if address is None:
+            self.stale = True
+            raise ConnectionLostError(f"broker {node_id} is not in the cluster at the moment")
+        opened = self.open(address)
+        self._connections[node_id] = opened
+        return opened
+
+    def open(self, address: Address) -> Connection:
+        """Open a new connection, which the caller has to close. The message of a
+        ConnectionLostError is a whole sentence."""
+        try:
+            return self._connect(address)
+        except ConnectionLostError as error:
+            self.stale = True
+            raise ConnectionLostError(
+                f"the broker at {address} does not answer ({error})"
+            ) from error
+
+    def give_up(self, connection: Connection) -> ConnectionLostError:
+        """Close a connection whose response is overdue. Return the error to report.
+
+        A control connection to the same broker is closed too, since its requests would wait as
+        long.
+        """
+        connection.close()
+        if self._control is not None and self._control.address == connection.address:
+            self._control.close()
+        self.stale = True
+        return ConnectionLostError(f"the broker at {connection.address} does not answer")
+
+    def metadata(self, topics: Iterable[str] | None, *, create: bool = False) -> MetadataResponse:
+        """Request the metadata of `topics` (None: all topics) once, and update the known brokers.
+
+        With `create`, the cluster creates missing topics if its settings allow that.
+        """
+        wanted = None if topics is None else [MetadataRequestTopic(name=name) for name in topics]
+        request = MetadataRequest(wanted, allow_auto_topic_creation=create)
+        response = self.ask(ApiKey.METADATA, request, MetadataResponse)
+        self.brokers = {
+            broker.node_id: Address(broker.host, broker.port) for broker in response.brokers
+        }
+        return response
+
+    def refresh(self, topics: Iterable[str], *, create: bool = False) -> dict[str, ProtocolError]:
+        """Update the metadata of `topics` with one request. Return the error of each topic without
+        metadata."""
+        failures: dict[str, ProtocolError] = {}
+        for topic in self.metadata(topics, create=create).topics:
+            name = topic.name or ""
+            if topic.error_code:
+                failures[name] = protocol_error(topic.error_code, f"topic '{name}'")
+                if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                    self.topics.pop(name, None)
+            else:
+                self.topics[name] = describe_topic(topic)
+        self.stale = False
+        return failures
+
+    def topic(
+        self, name: str, *, create: bool = False, wait_ms: int | None = None
+    ) -> TopicDescription:
+        """The metadata of a topic. The cluster is asked only if the topic is not known yet.
+
+        If the topic does not exist, wait at most `wait_ms` for its creation. ProtocolError: the
+        topic does not exist, or its name is illegal.
+        """
+        known = self.topics.get(name)
+        if known is not None:
+            return known
+        started_ms = self.now_ms()
+        missing: ProtocolError | None = None
+
+        def attempt() -> TopicDescription:
+            nonlocal missing
+            failure = self.refresh([name], create=create).get(name)
+            found = self.topics.get(name)
+            if found is not None:
+                return found
+            if failure is None:
+                failure = protocol_error(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"topic '{name}'")
+            waited_ms = self.now_ms() - started_ms
+            unknown = failure.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            if unknown and wait_ms is not None and waited_ms >= wait_ms:
+                missing = failure
+                raise _GiveUp
+            raise failure
+
+        try:
+            return self.retry(f"looking up topic '{name}'", attempt)
+        except _GiveUp:
+            if missing is None:
+                raise
+            raise missing from None
+
+    def leader(self, topic: str, partition: int) -> PartitionDescription | None:
+        """The known state of a partition, or None if the partition is not known."""
+        known = self.topics.get(topic)
+        if known is None or not 0 <= partition < len(known.partitions):
+            return None
+        return known.partitions[partition]
+
+    def retry(
+        self, what: str, attempt: Callable[[], Result], timeout_ms: int | None = None
+    ) -> Result:
+        """Call `attempt` until it succeeds, fails for good, or the deadline passes.
+
+        Retriable errors are lost connections, ProtocolErrors marked as retriable, and an
+        unreachable cluster that was reached before. DeadlineError names `what` and the last reason.
+        """
+        if timeout_ms is None:
+            timeout_ms = self.options.timeout_ms
+        deadline_ms = self.now_ms() + timeout_ms
+        backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
+        while True:
+            try:
+                return attempt()
+            except OttlaError as error:
+                if not self.may_retry(error):
+                    raise
+                reason = sentence(error)
+                if self.now_ms() + backoff.delay_ms >= deadline_ms:
+                    raise DeadlineError(
+                        f"{what} did not succeed within {timeout_ms / 1000:g} s: {reason}"
+                    ) from error
+            self.options.on_retry(f"{what}: {reason}; trying again")
+            self.pause(backoff.next_ms())
+
+    def may_retry(self, error: OttlaError) -> bool:
+        """Whether a retry may help."""
+        match error:
+            case NoClusterError():
+                return self._was_connected
+            case ProtocolError():
+                return error.retriable
+            case _:
+                return isinstance(error, ConnectionLostError)
+
+    def pause(self, milliseconds: int) -> None:
+        self.options.network.wait((), milliseconds)
+
+    def wait_responses(
+        self, connections: Sequence[Connection], timeout_ms: int
+    ) -> list[Connection]:
+        """Wait for responses. Return the connections that have one, or that the broker has
+        closed."""
+        early = [one for one in connections if one.has_response]
+        if early:
+            return early
+        ready = self.options.network.wait([one.transport for one in connections], timeout_ms)
+        return [one for one in connections if one.transport in ready]
+
+
+class _GiveUp(OttlaError):
+    """Ends `Cluster.retry` early with an error that it would otherwise retry."""
+
+
+def describe_topic(topic: MetadataResponseTopic) -> TopicDescription:
+    """Convert a topic of a Metadata response, whose error code must be 0."""
+    partitions = sorted(topic.partitions, key=lambda partition: partition.partition_index)
+    # Partitions are found by index: a list with gaps would send records to the wrong partition.
+    if [p.partition_index for p in partitions] != list(range(len(partitions))):
+        raise DecodeError(f"the metadata of topic '{topic.name}' lacks some of its partitions")
+    return TopicDescription(
+        name=topic.name or "",
+        topic_id=topic.topic_id,
+        internal=topic.is_internal,
+        partitions=tuple(
+            PartitionDescription(
+                index=partition.partition_index,
+                leader_id=partition.leader_id if partition.leader_id >= 0 else None,
+                leader_epoch=partition.leader_epoch,
+                replicas=tuple(partition.replica_nodes),
+                isr=tuple(partition.isr_nodes),
+                offline=tuple(partition.offline_replicas),
+            )
+            for partition in partitions
+        ),
+    )
+
+
+class Change:
+    """One change, with all attempts to make it.
+
+    A connection may break after the broker did what was asked. The next try then gets an error,
+    such as "the topic exists already", that in truth reports a success.
+    """
+
+    def __init__(self, cluster: Cluster, done_code: ErrorCode) -> None:
+        """`done_code`: the error that a broker returns if the change was made before."""
+        self._cluster = cluster
+        self._done_code = done_code
+        self._is_response_lost = False
+
+    def ask(self, key: ApiKey, request: Message, response: type[Response]) -> Response:
+        """Send the request once."""
+        try:
+            return self._cluster.ask(key, request, response)
+        except ConnectionLostError:
+            self._is_response_lost = True
+            raise
+
+    def was_made(self, code: int) -> bool:
+        """Whether `code` means that an earlier attempt made the change."""
+        return self._is_response_lost and code == self._done_code
+
+
+Answer = TypeVar("Answer", bound=Message)  # its name in 0.2.0

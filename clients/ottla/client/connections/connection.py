@@ -1,0 +1,293 @@
+"""One connection to one broker: API versions, correlation ids, requests and responses.
+
+Only one thread may use a connection. It may send several requests before it receives their
+responses. Responses arrive in the order of the requests. Those that arrive before the awaited one
+are kept. After any failure the connection is closed for good, and its owner opens a new one.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass
+from struct import Struct
+from typing import TypeVar, cast
+
+from ottla import __version__
+from ottla.client.errors import (
+    ClientError,
+    ConnectionLostError,
+    UnsupportedApiError,
+    protocol_error,
+)
+from ottla.client.network import Transport, reason_of
+from ottla.client.options import ClientOptions
+from ottla.core.addresses import Address as Address
+from ottla.core.checks import check
+from ottla.core.errors import DecodeError, ErrorCode, OttlaError
+from ottla.protocol.api import (
+    ApiKey,
+    api_spec,
+    request_header_version,
+    response_header_version,
+)
+from ottla.protocol.header import RequestHeader, ResponseHeader
+from ottla.protocol.message import Message
+from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
+from ottla.protocol.messages.api_versions_response import ApiVersionsResponse
+
+Response = TypeVar("Response", bound=Message)
+
+SOFTWARE_NAME = "ottla-python"
+SOFTWARE_VERSION = __version__
+
+_SESSION_USED_PERCENT = 85
+"""When a client authenticates again. The rest of the session is for slow networks and clocks."""
+_API_VERSIONS_VERSION = 3  # the first version that names the client's software
+# Higher versions name topics by id, accept several groups in one request, or are for brokers. This
+# client needs none of these features.
+_VERSION_MAX: dict[ApiKey, int] = {
+    ApiKey.PRODUCE: 12,
+    ApiKey.FETCH: 12,
+    ApiKey.LIST_OFFSETS: 9,
+    ApiKey.OFFSET_COMMIT: 9,
+    ApiKey.OFFSET_FETCH: 7,
+    ApiKey.FIND_COORDINATOR: 3,
+    ApiKey.DELETE_TOPICS: 5,
+    ApiKey.LEAVE_GROUP: 5,
+    ApiKey.ADD_PARTITIONS_TO_TXN: 3,
+    ApiKey.TXN_OFFSET_COMMIT: 5,
+}
+_LENGTH = Struct(">i")
+_INT16 = Struct(">h")
+
+
+@dataclass(frozen=True, slots=True)
+class Pending:
+    """A request whose response has not been received."""
+
+    correlation_id: int
+    key: ApiKey
+    version: int
+
+
+class Connection:
+    """An open connection with negotiated versions; made by `Connection.open`."""
+
+    def __init__(self, address: Address, transport: Transport, options: ClientOptions) -> None:
+        self.address = address
+        self.transport = transport
+        self.options = options
+        self.closed = False
+        self.is_accepted = False
+        """Whether the broker has responded to a request other than ApiVersions. If it closes the
+        connection before that, it may expect the client to authenticate."""
+        self._renew_at_ms: int | None = None
+        """When to authenticate again, before the session ends (KIP-368)."""
+        self._next_correlation_id = 0
+        self._in_flight: deque[Pending] = deque()
+        self._responses: dict[Pending, tuple[bytearray, int]] = {}
+        self._served: dict[int, tuple[int, int]] = {}
+        self.features: dict[str, int] = {}
+        """The cluster's finalised features and their levels (KIP-584)."""
+
+    @classmethod
+    def open(cls, address: Address, options: ClientOptions) -> Connection:
+        """Connect, negotiate API versions and authenticate. The message of a ConnectionLostError is
+        only the reason. AuthenticationError."""
+        timeout_ms = options.connect_timeout_ms
+        try:
+            transport = options.network.connect(address.host, address.port, timeout_ms)
+        except OSError as error:
+            raise ConnectionLostError(reason_of(error, timeout_ms)) from error
+        connection = cls(address, transport, options)
+        try:
+            connection._negotiate(timeout_ms)
+            timeout_ms = options.request_timeout_ms
+            connection._authenticate()
+        except (ConnectionLostError, DecodeError) as error:
+            connection.close()
+            cause = error.__cause__
+            reason = reason_of(cause, timeout_ms) if isinstance(cause, OSError) else str(error)
+            raise ConnectionLostError(reason) from error
+        return connection
+
+    def version_of(self, key: ApiKey) -> int:
+        """The highest version of an API that both sides support. UnsupportedApiError: there is
+        none."""
+        spec = api_spec(key)
+        served = self._served.get(key)
+        if served is None:
+            raise UnsupportedApiError(f"the broker at {self.address} does not serve {spec.name}")
+        version = min(served[1], spec.max_version, _VERSION_MAX.get(key, spec.max_version))
+        if version < max(served[0], spec.min_version):
+            raise UnsupportedApiError(
+                f"the broker at {self.address} serves {spec.name} {served[0]}–{served[1]}; "
+                f"this client speaks {spec.min_version}–{spec.max_version}"
+            )
+        return version
+
+    def serves(self, key: ApiKey, version: int) -> bool:
+        """Whether `send` may use this version, even if `version_of` chooses a lower one."""
+        lowest, highest = self._served.get(key, (0, -1))
+        return lowest <= version <= highest
+
+    def request(
+        self,
+        key: ApiKey,
+        message: Message,
+        response_type: type[Response],
+        timeout_ms: int | None = None,
+        *,
+        version_max: int | None = None,
+    ) -> Response:
+        """Send a request and wait for the response. ConnectionLostError, UnsupportedApiError,
+        DecodeError."""
+        version = None if version_max is None else min(self.version_of(key), version_max)
+        pending = self.send(key, message, version=version, timeout_ms=timeout_ms)
+        return self.receive(pending, response_type, timeout_ms)
+
+    def send(
+        self,
+        key: ApiKey,
+        message: Message,
+        *,
+        version: int | None = None,
+        expects_response: bool = True,
+        timeout_ms: int | None = None,
+    ) -> Pending:
+        """Send a request. `expects_response` is False for the only request without a response:
+        Produce with acks=0."""
+        if version is None:
+            version = self.version_of(key)
+        if self._renew_at_ms is not None and self.options.clock.now_ms() >= self._renew_at_ms:
+            self._authenticate()
+        pending = Pending(self._next_correlation_id, key, version)
+        self._next_correlation_id = (self._next_correlation_id + 1) & 0x7FFFFFFF
+        frame = bytearray(4)
+        header = RequestHeader(key, version, pending.correlation_id, self.options.client_id)
+        header.encode_into(frame, request_header_version(key, version))
+        message.encode_into(frame, version)
+        _LENGTH.pack_into(frame, 0, len(frame) - 4)
+        timeout_ms = timeout_ms or self.options.request_timeout_ms
+        try:
+            self.transport.send(frame, timeout_ms)
+        except OSError as error:
+            raise self._lost(error, timeout_ms) from error
+        if expects_response:
+            self._in_flight.append(pending)
+        return pending
+
+    def receive(
+        self, pending: Pending, response_type: type[Response], timeout_ms: int | None = None
+    ) -> Response:
+        """Wait for the response to a request. Responses to earlier requests are kept for their
+        `receive`."""
+        while pending not in self._responses:
+            check(
+                pending in self._in_flight,
+                "the response to a request is received once",
+                correlation_id=pending.correlation_id,
+            )
+            oldest = self._in_flight[0]
+            self._responses[oldest] = self._receive_body(oldest, timeout_ms)
+            self._in_flight.popleft()
+        body, position = self._responses.pop(pending)
+        try:
+            message = response_type.decode(memoryview(body), pending.version, position)
+        except DecodeError:
+            self.close()
+            raise
+        self.is_accepted = True
+        return cast(Response, message)
+
+    @property
+    def has_response(self) -> bool:
+        """Whether a response has arrived that `receive` has not returned yet."""
+        return bool(self._responses)
+
+    def close(self) -> None:
+        self.closed = True
+        self.transport.close()
+
+    def _receive_body(self, pending: Pending, timeout_ms: int | None) -> tuple[bytearray, int]:
+        timeout_ms = timeout_ms or self.options.request_timeout_ms
+        try:
+            frame = self.transport.receive(timeout_ms)
+            header, position = ResponseHeader.decode_from(
+                frame, 0, response_header_version(pending.key, pending.version)
+            )
+        except OSError as error:
+            raise self._lost(error, timeout_ms) from error
+        except DecodeError:
+            self.close()
+            raise
+        if header.correlation_id != pending.correlation_id:
+            self.close()
+            raise DecodeError(
+                f"the broker at {self.address} answered request {header.correlation_id} "
+                f"instead of {pending.correlation_id}"
+            )
+        return frame, position
+
+    def _negotiate(self, timeout_ms: int) -> None:
+        """Ask the broker which API versions it serves (KIP-511)."""
+        request = ApiVersionsRequest(SOFTWARE_NAME, SOFTWARE_VERSION)
+        version = _API_VERSIONS_VERSION
+        pending = self.send(ApiKey.API_VERSIONS, request, version=version, timeout_ms=timeout_ms)
+        body, position = self._receive_body(pending, timeout_ms)
+        self._in_flight.popleft()
+        if _error_code(body, position) == ErrorCode.UNSUPPORTED_VERSION:
+            # An older broker responds in version 0, whatever the version of the request.
+            version = 0
+            pending = self.send(
+                ApiKey.API_VERSIONS, ApiVersionsRequest(), version=0, timeout_ms=timeout_ms
+            )
+            body, position = self._receive_body(pending, timeout_ms)
+            self._in_flight.popleft()
+        response = ApiVersionsResponse.decode(body, version, position)
+        if response.error_code:
+            raise ConnectionLostError(str(protocol_error(response.error_code, "ApiVersions")))
+        self._served = {
+            served.api_key: (served.min_version, served.max_version) for served in response.api_keys
+        }
+        self.features = {one.name: one.max_version_level for one in response.finalized_features}
+
+    def _authenticate(self) -> None:
+        """Prove the client's identity, if it has one. Requests that are in flight stay so."""
+        security = self.options.security
+        if security is None or security.mechanism is None:
+            return
+        from ottla.client.connections.authentication import authenticate
+
+        self._renew_at_ms = None
+        try:
+            lifetime_ms = authenticate(self, security)
+        except OttlaError:
+            self.close()
+            raise
+        if lifetime_ms > 0:
+            used_ms = lifetime_ms * _SESSION_USED_PERCENT // 100
+            self._renew_at_ms = self.options.clock.now_ms() + used_ms
+
+    def _lost(self, error: OSError, timeout_ms: int) -> ClientError:
+        self.close()
+        security = self.options.security
+        is_anonymous = security is None or security.mechanism is None
+        is_suspect = bool(self._served) and not self.is_accepted
+        if is_anonymous and is_suspect and isinstance(error, ConnectionError):
+            from ottla.client.connections.authentication import why_closed
+
+            if (refusal := why_closed(self)) is not None:
+                return refusal
+        reason = reason_of(error, timeout_ms)
+        return ConnectionLostError(f"the broker at {self.address} does not answer ({reason})")
+
+
+def _error_code(body: bytearray, position: int) -> int:
+    if len(body) < position + 2:
+        raise DecodeError("a response to ApiVersions is too short for an error code")
+    (code,) = _INT16.unpack_from(body, position)
+    return int(code)
+
+
+Answer = TypeVar("Answer", bound=Message)  # its name in 0.2.0

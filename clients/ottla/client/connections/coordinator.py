@@ -1,0 +1,93 @@
+"""The connection to the coordinator of a group or a transactional id. The client looks the
+coordinator up when it needs it, and again after the coordinator has moved."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.connection import Address, Connection
+from ottla.client.errors import ConnectionLostError, check_code
+from ottla.core.errors import ErrorCode
+from ottla.protocol.api import ApiKey
+from ottla.protocol.message import Message
+from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
+from ottla.protocol.messages.find_coordinator_response import FindCoordinatorResponse
+
+Response = TypeVar("Response", bound=Message)
+
+GROUP = 0
+TRANSACTION = 1
+_KINDS = {GROUP: "group", TRANSACTION: "transactional id"}
+
+_MOVED = frozenset(
+    {
+        ErrorCode.NOT_COORDINATOR,
+        ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    }
+)
+
+
+class GroupCoordinatorLink:
+    """The coordinator of one group or transactional id.
+
+    It has a connection of its own, since a request to join a group can wait there for a long time.
+    """
+
+    def __init__(self, cluster: Cluster, group_id: str, kind: int = GROUP) -> None:
+        """`kind`: GROUP, or TRANSACTION if `group_id` is a transactional id."""
+        self.group_id = group_id
+        self.subject = f"{_KINDS[kind]} '{group_id}'"
+        self._kind = kind
+        self.node_id = -1
+        self._cluster = cluster
+        self._connection: Connection | None = None
+
+    def ask(
+        self,
+        key: ApiKey,
+        message: Message,
+        response_type: type[Response],
+        timeout_ms: int | None = None,
+        *,
+        version_max: int | None = None,
+    ) -> Response:
+        """Send a request to the coordinator, without retries. Raises ConnectionLostError, and the
+        errors of looking up the coordinator."""
+        try:
+            connection = self.connection()
+            return connection.request(
+                key, message, response_type, timeout_ms, version_max=version_max
+            )
+        except ConnectionLostError:
+            self.forget()
+            raise
+
+    def check(self, code: int, subject: str | None = None, message: str | None = None) -> None:
+        """Raise the error for `code`, about `subject` or else about the group. If the coordinator
+        has moved, the next request looks it up again. `message` is the broker's text."""
+        if code in _MOVED:
+            self.forget()
+            subject = None
+        check_code(code, subject or self.subject, message)
+
+    def connection(self) -> Connection:
+        if self._connection is None or self._connection.closed:
+            response = self._cluster.ask(
+                ApiKey.FIND_COORDINATOR,
+                FindCoordinatorRequest(key=self.group_id, key_type=self._kind),
+                FindCoordinatorResponse,
+            )
+            check_code(response.error_code, self.subject, response.error_message)
+            self._connection = self._cluster.open(Address(response.host, response.port))
+            self.node_id = response.node_id
+        return self._connection
+
+    def forget(self) -> None:
+        """Look the coordinator up again before the next request."""
+        if self._connection is not None:
+            self._connection.close()
+        self._connection = None
+
+
+Answer = TypeVar("Answer", bound=Message)  # its name in 0.2.0

@@ -1,0 +1,1 @@
+"""The parts of `Consumer`: fetching, offsets and membership in a group."""

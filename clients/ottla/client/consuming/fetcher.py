@@ -1,0 +1,477 @@
+"""Fetches records: keeps positions, sends one long poll per leader, and decodes records on demand.
+
+The fetcher requests a partition only while it has no buffered records of that partition. So it
+keeps the bytes of at most one response per partition. A partition's position advances with each
+record that `poll` returns, never before. Records that were fetched and not returned are therefore
+fetched again after a commit and a restart.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.connection import Connection, Pending
+from ottla.client.connections.leaders import TopicPartition, partition_subject
+from ottla.client.consuming.offsets import list_offsets
+from ottla.client.errors import ConnectionLostError, DeadlineError, protocol_error, sentence
+from ottla.client.model import IsolationLevel, OffsetSpec
+from ottla.client.options import BACKOFF_MS_MAX, BACKOFF_MS_MIN
+from ottla.core.backoff import Backoff
+from ottla.core.errors import DecodeError, ErrorCode, OttlaError
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
+from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
+from ottla.protocol.parts import RecordsSource
+from ottla.record.batch import BatchHeader, Record, crc_matches, iter_records, whole_batches
+from ottla.record.control import ControlRecordType, control_record_type
+
+FETCH_BYTES = 8 * 1024 * 1024
+PARTITION_BYTES = 1024 * 1024
+FETCH_WAIT_MS_MAX = 500
+_RESPONSE_MARGIN_MS = 2_000
+_WAIT_MS_MAX = 1_000  # interval at which overdue responses are noticed
+_LOOK_MS = 10  # checking the sockets for every record would cost more than the record
+
+Unpack = Callable[[memoryview, int, BatchHeader, int], Iterator["Record | ConsumerRecord"]]
+"""Returns the records of the batch at a position. It may leave out those below the given offset."""
+
+
+def fetch_request(
+    offsets: Mapping[TopicPartition, int],
+    *,
+    partition_bytes: int,
+    max_bytes: int = 2**31 - 1,
+    max_wait_ms: int,
+    min_bytes: int = 1,
+    isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
+    leader_epochs: Mapping[TopicPartition, int] | None = None,
+) -> FetchRequest:
+    """A Fetch without a session. With `leader_epochs`, a leader of another epoch rejects it."""
+    topics = defaultdict(list)
+    for (topic, index), offset in offsets.items():
+        leader_epoch = leader_epochs[topic, index] if leader_epochs else -1
+        wanted = FetchPartition(index, leader_epoch, offset, partition_max_bytes=partition_bytes)
+        topics[topic].append(wanted)
+    return FetchRequest(
+        max_wait_ms=max_wait_ms,
+        min_bytes=min_bytes,
+        max_bytes=max_bytes,
+        isolation_level=isolation,
+        topics=[FetchTopic(topic, partitions=wanted) for topic, wanted in topics.items()],
+    )
+
+
+def fetched_partitions(response: FetchResponse) -> Iterator[tuple[TopicPartition, PartitionData]]:
+    for topic in response.responses:
+        for data in topic.partitions:
+            yield (topic.topic, data.partition_index), data
+
+
+class AbortedTransactions:
+    """The aborted transactions that one response lists for one partition.
+
+    Every transaction below the last stable offset is decided. For its range of offsets, a fetch
+    response lists the aborted transactions as (producer id, first offset). A producer has one
+    transaction at a time. The records of an aborted one are therefore the producer's transactional
+    batches from its first offset to the next ABORT marker.
+
+    Pure logic. Pass the batches in ascending order of offsets.
+    """
+
+    __slots__ = ("_open", "_waiting")
+
+    def __init__(self, aborted: Iterable[tuple[int, int]]) -> None:
+        """`aborted`: (producer id, first offset), in any order."""
+        self._waiting = deque(sorted(aborted, key=lambda one: one[1]))
+        self._open: set[int] = set()
+        """Ids of the producers whose aborted transaction has begun and not ended yet."""
+
+    def covers(self, header: BatchHeader, marker_key: Callable[[], bytes | None]) -> bool:
+        """Whether the next batch belongs to an aborted transaction. Call this for every batch,
+        markers included.
+
+        `marker_key` reads the key of a control batch's record. It returns None if compaction has
+        removed the record.
+
+        DecodeError: the key is not the key of a control record.
+        """
+        while self._waiting and self._waiting[0][1] <= header.last_offset:
+            self._open.add(self._waiting.popleft()[0])
+        if header.producer_id not in self._open:
+            return False
+        if header.is_control:
+            key = marker_key()
+            if key is not None and control_record_type(key) is ControlRecordType.ABORT:
+                self._open.discard(header.producer_id)
+            return False
+        return header.is_transactional
+
+
+@dataclass(slots=True)
+class ConsumerRecord:
+    """A record with its topic, partition and offset. `timestamp` is in ms since 1970."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp: int
+    key: bytes | None
+    value: bytes | None
+    headers: tuple[tuple[str, bytes | None], ...]
+
+
+class _Partition:
+    """One assigned partition."""
+
+    __slots__ = ("damaged_at", "failing_since_ms", "key", "position", "records", "start")
+
+    def __init__(self, key: TopicPartition, start: int) -> None:
+        self.key = key
+        self.start = start
+        """Where to begin if there is no position yet: an offset or an `OffsetSpec`."""
+        self.position: int | None = start if start >= 0 else None
+        self.records: Iterator[ConsumerRecord] | None = None
+        self.failing_since_ms: int | None = None
+        self.damaged_at: int | None = None
+        """The position at which a checksum was wrong. Those records are fetched once more."""
+
+    @property
+    def subject(self) -> str:
+        """The name of the partition in messages."""
+        return partition_subject(*self.key)
+
+
+@dataclass(slots=True)
+class _InFlight:
+    connection: Connection
+    pending: Pending
+    offsets: dict[TopicPartition, int]
+    sent_ms: int
+
+
+class Fetcher:
+    """The assigned partitions and their fetches.
+
+    `reset`: where to continue if an offset no longer exists; with None that is an error. With
+    READ_COMMITTED the fetcher returns no record at or above the last stable offset, and none of an
+    aborted transaction. `unpack` replaces the decoding of batches. A `frugal` fetcher returns all
+    buffered records of a partition before it turns to another, and fetches only if none are left.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        *,
+        reset: OffsetSpec | None,
+        isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
+        fetch_bytes: int = FETCH_BYTES,
+        partition_bytes: int = PARTITION_BYTES,
+        unpack: Unpack = lambda data, at, header, _: iter_records(data, at, header),
+        frugal: bool = False,
+    ) -> None:
+        self._unpack = unpack
+        self._frugal = frugal
+        self._cluster = cluster
+        self._reset = reset
+        self._isolation = isolation
+        self._fetch_bytes = fetch_bytes
+        self._partition_bytes = partition_bytes
+        self._partitions: dict[TopicPartition, _Partition] = {}
+        self._in_flight: dict[int, _InFlight] = {}
+        self._retry_at_ms = 0
+        self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
+        self._looked_ms = 0
+        self._error: OttlaError | None = None
+        """Of one partition. It waits so that no records of others are dropped."""
+
+    def assign(self, starts: Mapping[TopicPartition, int]) -> None:
+        """Replace the assignment; values are offsets or `OffsetSpec`s."""
+        self._partitions = {key: _Partition(key, start) for key, start in starts.items()}
+        self._error = None
+
+    def seek(self, key: TopicPartition, start: int) -> bool:
+        """Continue at an offset or an `OffsetSpec`. Return False if the partition is not
+        assigned."""
+        if key not in self._partitions:
+            return False
+        self._partitions[key] = _Partition(key, start)
+        self._error = None
+        return True
+
+    def assigned(self) -> list[TopicPartition]:
+        return list(self._partitions)
+
+    def positions(self) -> dict[TopicPartition, int]:
+        """The offset of the next record of each partition whose position is known."""
+        return {
+            key: partition.position
+            for key, partition in self._partitions.items()
+            if partition.position is not None
+        }
+
+    def check_readable(self) -> None:
+        """Raise DeadlineError if the last fetch of a partition has failed."""
+        for partition in self._partitions.values():
+            if partition.failing_since_ms is not None:
+                raise DeadlineError(
+                    f"offset {partition.position} of {partition.subject} cannot be read now; "
+                    "try again, or run 'ottla doctor'"
+                )
+
+    def poll(self, max_records: int, wait_ms: int) -> list[ConsumerRecord]:
+        """Return up to `max_records` records as soon as there are any, or none after `wait_ms`.
+
+        ProtocolError: an error that is not retriable, or an offset that no longer exists while
+        `reset` is None. DeadlineError: a partition could not be read for the client's whole
+        deadline. DecodeError: records are damaged. No error skips a record.
+        """
+        now_ms = self._cluster.now_ms()
+        deadline_ms = now_ms + wait_ms
+        if not self._frugal and now_ms - self._looked_ms >= _LOOK_MS:
+            # Do this even if some partitions have buffered records, so that the others are fetched
+            # meanwhile.
+            self._exchange(FETCH_WAIT_MS_MAX, 0)
+        while True:
+            records = self._take(max_records)
+            if records:
+                return records
+            left_ms = deadline_ms - self._cluster.now_ms()
+            self._exchange(max(0, min(left_ms, FETCH_WAIT_MS_MAX)), max(0, left_ms))
+            if left_ms <= 0:
+                return self._take(max_records)
+
+    def _exchange(self, long_poll_ms: int, wait_ms: int) -> None:
+        """Send the fetches that are needed, and process the responses that arrive within
+        `wait_ms`."""
+        self._resolve()
+        self._fetch(long_poll_ms)
+        self._collect(wait_ms)
+        self._looked_ms = self._cluster.now_ms()
+
+    def _take(self, max_records: int) -> list[ConsumerRecord]:
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
+        records: list[ConsumerRecord] = []
+        try:
+            self._take_into(records, max_records)
+        except OttlaError as failure:
+            if not records:
+                raise
+            self._error = failure  # the positions are behind `records` already
+        return records
+
+    def _take_into(self, records: list[ConsumerRecord], max_records: int) -> None:
+        for key, partition in list(self._partitions.items()):
+            if partition.records is None:
+                continue
+            for record in partition.records:
+                partition.position = record.offset + 1
+                records.append(record)
+                if len(records) >= max_records:
+                    if not self._frugal:  # the next call begins with another partition
+                        self._partitions[key] = self._partitions.pop(key)
+                    return
+            partition.records = None
+            if self._frugal:  # the next fetch begins with another partition
+                self._partitions[key] = self._partitions.pop(key)
+
+    def _resolve(self) -> None:
+        """Turn "earliest" and "latest" into offsets."""
+        wanted = {p.key: p.start for p in self._partitions.values() if p.position is None}
+        if wanted:
+            for key, listed in list_offsets(self._cluster, wanted, self._isolation).items():
+                self._partitions[key].position = listed.offset or 0
+
+    def _fetch(self, max_wait_ms: int) -> None:
+        """Send a long poll to every leader that has none in flight."""
+        if self._cluster.now_ms() < self._retry_at_ms:
+            return
+        wanted = [
+            p for p in self._partitions.values() if p.records is None and p.position is not None
+        ]
+        if not wanted:
+            return
+        if self._cluster.stale:
+            try:
+                self._cluster.refresh({partition.key[0] for partition in wanted})
+            except OttlaError as error:
+                if not self._cluster.may_retry(error):
+                    raise
+                self._failed(wanted, error)
+                return
+        by_leader: dict[int, list[_Partition]] = defaultdict(list)
+        for partition in wanted:
+            known = self._cluster.leader(*partition.key)
+            if known is None:
+                code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                self._failed([partition], protocol_error(code, partition.subject))
+            elif known.leader_id is None:
+                code = ErrorCode.LEADER_NOT_AVAILABLE
+                self._failed([partition], protocol_error(code, partition.subject))
+            elif known.leader_id not in self._in_flight:
+                by_leader[known.leader_id].append(partition)
+        for leader_id, partitions in by_leader.items():
+            self._send(leader_id, partitions, max_wait_ms)
+
+    def _send(self, leader_id: int, partitions: list[_Partition], max_wait_ms: int) -> None:
+        offsets, leader_epochs = {}, {}
+        for partition in partitions:
+            key = partition.key
+            if partition.position is not None and (known := self._cluster.leader(*key)):
+                offsets[key], leader_epochs[key] = partition.position, known.leader_epoch
+        request = fetch_request(
+            offsets,
+            partition_bytes=self._partition_bytes,
+            max_bytes=self._fetch_bytes,
+            max_wait_ms=max_wait_ms,
+            isolation=self._isolation,
+            leader_epochs=leader_epochs,
+        )
+        try:
+            connection = self._cluster.connection(leader_id)
+            pending = connection.send(ApiKey.FETCH, request)
+        except ConnectionLostError as error:
+            self._failed(partitions, error)
+            return
+        self._in_flight[leader_id] = _InFlight(connection, pending, offsets, self._cluster.now_ms())
+
+    def _collect(self, wait_ms: int) -> None:
+        if not self._in_flight:
+            retry_ms = self._retry_at_ms - self._cluster.now_ms()
+            # A member of a group may be left without partitions: it waits for the next rebalance.
+            self._cluster.pause(min(wait_ms, max(1, retry_ms)) if self._partitions else wait_ms)
+            return
+        by_connection = {one.connection: leader for leader, one in self._in_flight.items()}
+        for connection in self._cluster.wait_responses(
+            list(by_connection), min(wait_ms, _WAIT_MS_MAX)
+        ):
+            flight = self._in_flight.pop(by_connection[connection])
+            try:
+                response = connection.receive(flight.pending, FetchResponse)
+            except ConnectionLostError as error:
+                self._failed(self._asked(flight), error)
+            else:
+                self._on_response(response, flight)
+        limit_ms = self._cluster.options.request_timeout_ms + _RESPONSE_MARGIN_MS
+        for leader_id, flight in list(self._in_flight.items()):
+            if self._cluster.now_ms() - flight.sent_ms > limit_ms:
+                del self._in_flight[leader_id]
+                self._failed(self._asked(flight), self._cluster.give_up(flight.connection))
+
+    def _asked(self, flight: _InFlight) -> list[_Partition]:
+        return [p for key in flight.offsets if (p := self._partitions.get(key)) is not None]
+
+    def _on_response(self, response: FetchResponse, flight: _InFlight) -> None:
+        if response.error_code:
+            error = protocol_error(response.error_code, "a fetch")
+            if not error.retriable:
+                raise error
+            self._failed(self._asked(flight), error)
+            return
+        for key, data in fetched_partitions(response):
+            partition = self._partitions.get(key)
+            # A new assignment or a reset may have changed the position since the request.
+            if partition is None or partition.position != flight.offsets.get(key):
+                continue
+            if data.error_code:
+                try:
+                    self._take_error(partition, data)
+                except DeadlineError as late:
+                    self._error, partition.failing_since_ms = late, None
+                continue
+            partition.failing_since_ms = None
+            self._backoff.reset()
+            if isinstance(data.records, RecordsSource) or not data.records:
+                continue
+            # Without read_committed the response lists no aborted transactions, and every
+            # record is read.
+            aborted = AbortedTransactions(
+                (one.producer_id, one.first_offset) for one in data.aborted_transactions or ()
+            )
+            partition.records = self._decode(partition, memoryview(data.records), aborted)
+
+    def _take_error(self, partition: _Partition, data: PartitionData) -> None:
+        error = protocol_error(data.error_code, partition.subject)
+        if data.error_code != ErrorCode.OFFSET_OUT_OF_RANGE:
+            if not error.retriable:
+                raise error
+            self._failed([partition], error)
+        elif self._reset is None:
+            # The response does not say at which offsets the partition begins and ends.
+            start, end = (
+                list_offsets(self._cluster, {partition.key: spec})[partition.key].offset
+                for spec in (OffsetSpec.EARLIEST, OffsetSpec.LATEST)
+            )
+            raise protocol_error(
+                data.error_code,
+                partition.subject,
+                f"it has no offset {partition.position}; it begins at {start} and ends before "
+                f"{end}",
+            )
+        else:
+            partition.start, partition.position = self._reset, None
+
+    def _failed(self, partitions: list[_Partition], error: OttlaError) -> None:
+        """Try these partitions again a little later, or give up after the deadline."""
+        now_ms = self._cluster.now_ms()
+        timeout_ms = self._cluster.options.timeout_ms
+        self._cluster.stale = True
+        for partition in partitions:
+            if partition.failing_since_ms is None:
+                partition.failing_since_ms = now_ms
+            elif now_ms - partition.failing_since_ms > timeout_ms:
+                raise DeadlineError(
+                    f"reading {partition.subject} did not succeed within "
+                    f"{timeout_ms / 1000:g} s: {sentence(error)}"
+                ) from error
+            self._cluster.options.on_retry(
+                f"reading {partition.subject}: {sentence(error)}; trying again"
+            )
+        self._retry_at_ms = now_ms + self._backoff.next_ms()
+
+    def _decode(
+        self, partition: _Partition, data: memoryview, aborted: AbortedTransactions
+    ) -> Iterator[ConsumerRecord]:
+        topic, index = partition.key
+        header = None
+        for at, header in whole_batches(data):
+            if not crc_matches(data, at, header):
+                if partition.damaged_at != partition.position:
+                    partition.damaged_at = partition.position
+                    return
+                raise DecodeError(
+                    f"the records at offset {header.base_offset} of {partition.subject} "
+                    "are damaged: their checksum does not match"
+                )
+            is_aborted = aborted.covers(header, partial(first_key, data, at, header))
+            wanted = not header.is_control and not is_aborted
+            if wanted and header.last_offset >= (partition.position or 0):
+                for record in self._unpack(data, at, header, partition.position or 0):
+                    # Brokers send whole batches, even if the requested offset is inside one.
+                    if record.offset >= (partition.position or 0):
+                        yield ConsumerRecord(
+                            topic,
+                            index,
+                            record.offset,
+                            record.timestamp,
+                            record.key,
+                            record.value,
+                            record.headers,
+                        )
+            # Continue behind the batch: compaction may have removed its last records, and markers
+            # and aborted records are skipped.
+            partition.position = max(partition.position or 0, header.next_offset)
+        if header is None:
+            raise DecodeError(f"a response for {partition.subject} has no complete batch")
+
+
+def first_key(data: memoryview, at: int, header: BatchHeader) -> bytes | None:
+    """The key of a batch's first record. None if the batch has no records or the record has no
+    key."""
+    record = next(iter_records(data, at, header), None)
+    return None if record is None else record.key

@@ -1,0 +1,1 @@
+"""Combines several requests into reports, such as the lag of a group."""

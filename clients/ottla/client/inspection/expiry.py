@@ -1,0 +1,62 @@
+"""Estimates what a cluster deletes if its time jumps ahead."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from dataclasses import dataclass, field
+
+from ottla.client.admin import Admin
+from ottla.client.inspection.survey import hosts_other_topics, topic_settings
+from ottla.client.model import OffsetSpec
+from ottla.core.configs.config_spec import split_list
+from ottla.core.errors import OttlaError
+
+
+@dataclass(slots=True)
+class Expiry:
+    """What is older than its retention at some time."""
+
+    records: dict[str, int] = field(default_factory=dict)
+    """Numbers of offsets by topic, the largest first. They include gaps and transaction markers."""
+    deleted_topics: list[str] = field(default_factory=list)
+    is_complete: bool = True
+    """False if a partition has no leader, a request fails, or the user may not see a topic."""
+
+
+def expiry_at(admin: Admin, timestamp_ms: int) -> Expiry:
+    """It raises no OttlaError, since a user may confirm the time without any right to topics."""
+    found = Expiry(is_complete=False)
+    with contextlib.suppress(OttlaError):
+        topics = admin.list_topics(internal=True)
+        names = [one.name for one in topics]
+        settings = topic_settings(admin, names, ["retention.ms", "cleanup.policy"])
+        cutoffs_ms = {
+            name: timestamp_ms - int(values["retention.ms"])
+            for name, values in settings.items()
+            if "delete" in split_list(values["cleanup.policy"])
+            and 0 <= int(values["retention.ms"]) < timestamp_ms
+        }
+        ageing = [(t.name, one) for t in topics if t.name in cutoffs_ms for one in t.partitions]
+        led = {(name, p.index): cutoffs_ms[name] for name, p in ageing if p.leader_id is not None}
+        found.records = _records_before(admin, led)
+        found.deleted_topics = [
+            one.name
+            for one in admin.list_deleted_topics()
+            if one.until_timestamp_ms <= timestamp_ms
+        ]
+        found.is_complete = len(led) == len(ageing) and not any(
+            hosts_other_topics(admin, one.broker_id, settings)
+            for one in admin.describe_cluster().brokers
+        )
+    return found
+
+
+def _records_before(admin: Admin, cutoffs_ms: dict[tuple[str, int], int]) -> dict[str, int]:
+    starts = admin.list_offsets(dict.fromkeys(cutoffs_ms, OffsetSpec.EARLIEST))
+    ends = admin.list_offsets(dict.fromkeys(cutoffs_ms, OffsetSpec.LATEST))
+    counts: Counter[str] = Counter()
+    for key, kept in admin.list_offsets(cutoffs_ms).items():
+        end = ends[key].offset if kept.offset is None else kept.offset
+        counts[key[0]] += (end or 0) - (starts[key].offset or 0)
+    return {name: count for name, count in counts.most_common() if count > 0}

@@ -1,0 +1,83 @@
+"""The committed offsets of a group, compared with the logs: its lag, and the plan of a reset."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from ottla.core.health.lag import EXACT_OFFSETS, lag_of
+from ottla.core.text.positions import check_offset
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.connections.leaders import TopicPartition
+
+
+@dataclass(frozen=True, slots=True)
+class Logs:
+    """Where the logs of partitions start (inclusive) and end (exclusive)."""
+
+    starts: Mapping[TopicPartition, int]
+    ends: Mapping[TopicPartition, int]
+    skipped: Mapping[TopicPartition, int] = field(default_factory=dict)
+    """For `lag_of`."""
+
+    def lag(self, partition: TopicPartition, committed: int | None) -> int | None:
+        """None if nothing is committed, or if the partition does not exist."""
+        if committed is None or partition not in self.ends:
+            return None
+        skipped = self.skipped.get(partition, 0)
+        return lag_of(committed, self.starts[partition], self.ends[partition], skipped)
+
+
+def logs_of(admin: Admin, partitions: Iterable[TopicPartition]) -> Logs:
+    """Look up the start and end of each log. UNKNOWN_TOPIC_OR_PARTITION: use `existing` before."""
+    from ottla.client.inspection.log_ends import read_backlogs
+    from ottla.client.model import OffsetSpec
+
+    wanted = list(partitions)
+    starts = admin.list_offsets(dict.fromkeys(wanted, OffsetSpec.EARLIEST))
+    ends = admin.list_offsets(dict.fromkeys(wanted, OffsetSpec.LATEST))
+    first = {p: one.offset or 0 for p, one in starts.items()}
+    end = {p: one.offset or 0 for p, one in ends.items()}
+    tails = {p: range(max(first[p], end[p] - EXACT_OFFSETS), end[p]) for p in wanted}
+    read = read_backlogs(admin.cluster, tails)
+    return Logs(first, end, {p: one.skipped.before(end[p]) for p, one in read.items()})
+
+
+def existing(admin: Admin, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
+    """Leave out the partitions of deleted topics, for which a group may still have offsets."""
+    counts = {one.name: len(one.partitions) for one in admin.list_topics(internal=True)}
+    return [(topic, index) for topic, index in partitions if index < counts.get(topic, 0)]
+
+
+@dataclass(frozen=True, slots=True)
+class ResetTarget:
+    """Where a group continues. At most one field is set. Without any, it is the log's end."""
+
+    earliest: bool = False
+    timestamp_ms: int | None = None
+    shift_by: int | None = None
+    offset: int | None = None
+
+
+def plan_reset(
+    admin: Admin, logs: Logs, committed: Mapping[TopicPartition, int], to: ResetTarget
+) -> dict[TopicPartition, int]:
+    """The new offset of each partition of `logs`. One outside the log becomes its start or end.
+
+    ConfigError: the offset is beyond the logs, and looks like a time."""
+    targets = logs.ends
+    if to.earliest:
+        targets = logs.starts
+    elif to.timestamp_ms is not None:
+        listed = admin.list_offsets(dict.fromkeys(logs.ends, to.timestamp_ms))
+        # Without a record from that time on, the group continues with the next new one.
+        targets = {p: logs.ends[p] if o.offset is None else o.offset for p, o in listed.items()}
+    elif to.shift_by is not None:
+        targets = {p: committed.get(p, start) + to.shift_by for p, start in logs.starts.items()}
+    elif to.offset is not None:
+        check_offset(to.offset, max(logs.ends.values(), default=0))
+        targets = dict.fromkeys(logs.ends, to.offset)
+    return {p: min(max(offset, logs.starts[p]), logs.ends[p]) for p, offset in targets.items()}

@@ -1,0 +1,214 @@
+"""The progress of groups of any type, for the command line, the console and the HTTP API.
+
+A partition that a member owns, and for which nothing is committed, counts from the start of its
+log. Otherwise a consumer that is stuck before its first commit would look up to date.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final, Literal
+
+from ottla.client.inspection.log_ends import Backlog, bounds_of, read_backlogs
+from ottla.client.model import GroupDescription, GroupListing
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.lag import EXACT_OFFSETS, lag_of
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.connections.leaders import TopicPartition
+
+Cause = Literal[
+    "no leader", "no consumer", "open transaction", "no commit", "stuck", "not fetching"
+]
+CAUSES: Final[Mapping[Cause, str]] = {
+    "no leader": "the partition has no leader that responds, so its lag is not known",
+    "no consumer": "records wait, and no member of the group has the partition",
+    "open transaction": "consumers with read_committed wait until a producer ends its transaction",
+    "no commit": "nothing is committed yet, so the whole log counts. The consumer is stuck, does "
+    "not commit, or has begun at the end",
+    "stuck": "records wait, and the offset does not move. Look at the oldest unread record, and at "
+    "the consumer's log",
+    "not fetching": "records wait, and the member that has the partition does not ask for them",
+}
+_HIDDEN: Final = (
+    ErrorCode.GROUP_ID_NOT_FOUND,
+    ErrorCode.GROUP_AUTHORIZATION_FAILED,
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """One partition. `offset` is the committed offset, or the start offset of a share group.
+
+    The bounds of the log are None if the topic is deleted or has no leader."""
+
+    topic: str
+    partition: int
+    offset: int | None
+    members: tuple[str, ...] = ()
+    lag: int | None = None
+    log_start: int | None = None
+    log_end: int | None = None
+    oldest_offset: int | None = None
+    """Of the oldest unread record. It is only known to a user who may read the topic."""
+    oldest_timestamp_ms: int | None = None
+    cause: Cause | None = None
+
+    @property
+    def key(self) -> TopicPartition:
+        return self.topic, self.partition
+
+
+@dataclass(frozen=True, slots=True)
+class Positions:
+    """What the coordinator knows of a group. Only the rows of a share group have a lag."""
+
+    group: GroupDescription
+    rows: Sequence[Progress]
+
+    @property
+    def is_share(self) -> bool:
+        return self.group.type == "share"
+
+
+def positions_of(admin: Admin, group: GroupDescription) -> Positions:
+    """The partitions for which the group has an offset or a member, in order."""
+    members: dict[TopicPartition, list[str]] = {}
+    for member in group.members:
+        for key in member.partitions:
+            members.setdefault(key, []).append(member.member_id)
+    known: dict[TopicPartition, tuple[int | None, int | None]] = dict.fromkeys(
+        members, (None, None)
+    )
+    if group.type == "share":
+        known |= {
+            k: (o.start_offset, o.lag) for k, o in admin.share_offsets(group.group_id).items()
+        }
+    else:
+        known |= {
+            k: (offset, None) for k, offset in admin.committed_offsets(group.group_id).items()
+        }
+    rows = [
+        Progress(*key, offset, tuple(members.get(key, ())), lag)
+        for key, (offset, lag) in sorted(known.items())
+    ]
+    return Positions(group, rows)
+
+
+def positions_of_all(
+    admin: Admin, groups: Iterable[GroupListing], topic: str | None = None
+) -> list[Positions]:
+    """The positions of listed groups, in all topics or in one.
+
+    A group is left out if it was deleted meanwhile, or if the user may not see its members' topics.
+    """
+    found = []
+    for one in groups:
+        try:
+            if one.state == "Empty":
+                kind = one.type.lower() or "classic"
+                group = GroupDescription(
+                    one.group_id, one.state, one.protocol_type, "", -1, (), kind
+                )
+            else:
+                group = admin.describe_group(one.group_id)
+            rows = positions_of(admin, group).rows
+        except ProtocolError as error:
+            if error.code not in _HIDDEN:
+                raise
+        else:
+            found.append(Positions(group, [row for row in rows if topic in (None, row.topic)]))
+    return found
+
+
+def progress_of(
+    admin: Admin, positions: Positions, may_read: Callable[[str], bool] = lambda topic: True
+) -> list[Progress]:
+    """The rows of one group with their lags, oldest records and causes.
+
+    `may_read` selects the topics whose records are fetched."""
+    return _measure(admin, [positions], may_read, finds_oldest=True)[0]
+
+
+def lags_of(
+    admin: Admin,
+    groups: Sequence[Positions],
+    may_read: Callable[[str], bool] = lambda topic: True,
+) -> list[list[Progress]]:
+    """The rows of each group, without oldest records. Each log is looked up once for all groups."""
+    return _measure(admin, groups, may_read, finds_oldest=False)
+
+
+def total_lag(rows: Iterable[Progress]) -> tuple[int | None, bool]:
+    """The sum, or None if no lag is known; and whether it leaves out partitions without leader."""
+    rows = list(rows)
+    lags = [row.lag for row in rows if row.lag is not None]
+    return sum(lags) if lags else None, any(row.cause == "no leader" for row in rows)
+
+
+def _measure(
+    admin: Admin,
+    groups: Sequence[Positions],
+    may_read: Callable[[str], bool],
+    *,
+    finds_oldest: bool,
+) -> list[list[Progress]]:
+    # This comes first: in the console, a check of rights may drop the leaders that are looked up.
+    readable = set(filter(may_read, {row.topic for one in groups for row in one.rows}))
+    logs, leaderless = bounds_of(admin.cluster, {row.key for one in groups for row in one.rows})
+    unread: dict[TopicPartition, range] = {}
+    for one in groups:
+        for row in one.rows:
+            log = logs.get(row.key)
+            if log is None or (one.is_share and not (finds_oldest and row.lag)):
+                continue
+            offsets = range(max(row.offset or 0, log.start), log.stop)
+            is_needed = finds_oldest or len(offsets) <= EXACT_OFFSETS
+            if is_needed and len(offsets) > len(unread.get(row.key, ())) and row.topic in readable:
+                unread[row.key] = offsets
+    backlogs = read_backlogs(admin.cluster, unread)
+    measured = []
+    for one in groups:
+        rows = []
+        for row in one.rows:
+            if row.key in logs:
+                backlog = backlogs.get(row.key)
+                rows.append(_with_log(one, row, logs[row.key], backlog, finds_oldest=finds_oldest))
+            elif row.key in leaderless:
+                rows.append(replace(row, lag=None, cause="no leader"))
+            elif row.offset is not None or one.group.type != "streams":
+                # The topics of one streams task may differ in their number of partitions.
+                rows.append(row)
+        measured.append(rows)
+    return measured
+
+
+def _with_log(
+    positions: Positions, row: Progress, log: range, backlog: Backlog | None, *, finds_oldest: bool
+) -> Progress:
+    lag = row.lag
+    if not positions.is_share:
+        skipped = 0 if backlog is None else backlog.skipped.before(log.stop)
+        lag = lag_of(row.offset or 0, log.start, log.stop, skipped)
+    oldest = backlog.oldest() if backlog and lag and finds_oldest else None
+    offset, timestamp_ms = oldest or (None, None)
+    stable = None if backlog is None else backlog.last_stable_offset
+    cause: Cause | None = None
+    if lag and not row.members:
+        cause = "no consumer"
+    elif offset is not None and stable is not None and stable <= offset:
+        cause = "open transaction"
+    elif lag and row.offset is None:
+        cause = "no commit"
+    return replace(
+        row,
+        lag=lag,
+        log_start=log.start,
+        log_end=log.stop,
+        oldest_offset=offset,
+        oldest_timestamp_ms=timestamp_ms,
+        cause=cause,
+    )

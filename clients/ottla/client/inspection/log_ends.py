@@ -1,0 +1,206 @@
+"""Reads what the lag of a group needs from the logs: their bounds, and their unread batches.
+
+Lag is looked at when something is broken. A partition that fails is therefore left out, and all
+others are reported.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import TopicPartition, indexes_by_topic
+from ottla.client.consuming.fetcher import fetch_request, fetched_partitions
+from ottla.client.errors import ConnectionLostError
+from ottla.client.model import OffsetSpec
+from ottla.core.errors import DecodeError, OttlaError
+from ottla.core.health.lag import EXACT_OFFSETS, SkippedOffsets
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
+from ottla.protocol.messages.list_offsets_request import (
+    ListOffsetsPartition,
+    ListOffsetsRequest,
+    ListOffsetsTopic,
+)
+from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
+from ottla.protocol.parts import RecordsSource
+from ottla.record.batch import BatchHeader, iter_records, whole_batches
+from ottla.record.control import ControlRecordType, control_record_type
+
+LEADER_MS_MAX: Final = 5_000
+"""The wait for one response."""
+READING_MS_MAX: Final = 3_000
+READING_BYTES_MAX: Final = 32 * 1024 * 1024
+"""No fetch begins beyond these two. The markers that were not read then count as lag."""
+_PAUSES_MS: Final = (0, 100, 400)
+"""Before each attempt. They cover a change of the leader, not an outage."""
+_FETCH_BYTES: Final = 4 * 1024 * 1024
+_PARTITION_BYTES: Final = (32 * 1024, 256 * 1024, 1024 * 1024)
+"""In the first, second and later fetches."""
+
+
+def bounds_of(
+    cluster: Cluster, partitions: Collection[TopicPartition]
+) -> tuple[dict[TopicPartition, range], set[TopicPartition]]:
+    """The offsets of each log, and the partitions that exist but whose leader does not report."""
+    found: dict[TopicPartition, range] = {}
+    missing = set(partitions)
+    silent: set[int] = set()
+    for pause_ms in _PAUSES_MS:
+        if not missing:
+            break
+        if pause_ms:
+            cluster.pause(pause_ms)
+        cluster.retry("looking up leaders", partial(cluster.refresh, {t for t, _ in missing}))
+        missing -= {key for key in missing if cluster.leader(*key) is None}
+        asked = {k: v for k, v in _by_leader(cluster, missing).items() if k not in silent}
+        if not asked:
+            break
+        for leader_id, some in asked.items():
+            try:
+                starts = _list_offsets(cluster, leader_id, some, OffsetSpec.EARLIEST)
+                ends = _list_offsets(cluster, leader_id, some, OffsetSpec.LATEST)
+            except ConnectionLostError:
+                silent.add(leader_id)
+                continue
+            found |= {key: range(starts[key], ends[key]) for key in starts.keys() & ends.keys()}
+        missing -= found.keys()
+    return found, missing
+
+
+def _by_leader(
+    cluster: Cluster, partitions: Iterable[TopicPartition]
+) -> dict[int, list[TopicPartition]]:
+    by_leader = defaultdict(list)
+    for key in partitions:
+        known = cluster.leader(*key)
+        if known is not None and known.leader_id is not None:
+            by_leader[known.leader_id].append(key)
+    return by_leader
+
+
+def _list_offsets(
+    cluster: Cluster, leader_id: int, partitions: list[TopicPartition], spec: OffsetSpec
+) -> dict[TopicPartition, int]:
+    topics = [
+        ListOffsetsTopic(name, [ListOffsetsPartition(index, -1, spec) for index in indexes])
+        for name, indexes in indexes_by_topic(partitions).items()
+    ]
+    request = ListOffsetsRequest(replica_id=-1, topics=topics)
+    response = cluster.connection(leader_id).request(
+        ApiKey.LIST_OFFSETS, request, ListOffsetsResponse, LEADER_MS_MAX
+    )
+    return {
+        (topic.name, one.partition_index): one.offset
+        for topic in response.topics
+        for one in topic.partitions
+        if not one.error_code and one.offset >= 0
+    }
+
+
+@dataclass(slots=True)
+class Backlog:
+    """What was read of the unread `offsets` of a partition.
+
+    At most EXACT_OFFSETS are read to their end. Of more, only the first records are read."""
+
+    offsets: range
+    next_offset: int
+    skipped: SkippedOffsets = field(default_factory=SkippedOffsets)
+    last_stable_offset: int | None = None
+    batches: list[tuple[BatchHeader, memoryview]] = field(default_factory=list)
+    has_failed: bool = False
+
+    @property
+    def is_read(self) -> bool:
+        if self.has_failed or self.next_offset >= self.offsets.stop:
+            return True
+        return len(self.offsets) > EXACT_OFFSETS and any(
+            header.last_offset not in self.skipped for header, _ in self.batches
+        )
+
+    def oldest(self) -> tuple[int, int | None] | None:
+        """The offset and the time of the first unread record. The time is None if it has none."""
+        first = self.offsets.start
+        for header, batch in self.batches:
+            if header.last_offset in self.skipped:
+                continue
+            try:
+                records = iter_records(batch, 0, header)
+                found = next(((r.offset, r.timestamp) for r in records if r.offset >= first), None)
+            except OttlaError:  # it is damaged, or its codec is not installed
+                found = max(header.base_offset, first), header.max_timestamp
+            if found is not None and found[0] < self.offsets.stop:
+                return found[0], found[1] if found[1] >= 0 else None
+        return None
+
+    def add(self, data: PartitionData) -> int:
+        """Note a response, and return its size."""
+        if data.error_code or isinstance(data.records, RecordsSource):
+            self.has_failed = True
+            return 0
+        if data.last_stable_offset >= 0:
+            self.last_stable_offset = data.last_stable_offset
+        records = memoryview(data.records or b"")
+        try:
+            for at, header in whole_batches(records):
+                batch = records[at : at + header.size]
+                self.skipped.note(header, is_abort=_is_abort(header, batch))
+                if not header.is_control:
+                    self.batches.append((header, batch))
+                self.next_offset = header.next_offset
+        except DecodeError:
+            self.has_failed = True
+        return len(records)
+
+
+def _is_abort(header: BatchHeader, batch: memoryview) -> bool:
+    return header.is_control and any(
+        control_record_type(record.key) is ControlRecordType.ABORT
+        for record in iter_records(batch, 0, header)
+    )
+
+
+def read_backlogs(
+    cluster: Cluster, unread: Mapping[TopicPartition, range]
+) -> dict[TopicPartition, Backlog]:
+    """Fetch the unread batches, the shortest backlogs first. The leaders must be known."""
+    backlogs = {
+        key: Backlog(offsets, offsets.start)
+        for key, offsets in sorted(unread.items(), key=lambda one: len(one[1]))
+    }
+    deadline_ms = cluster.now_ms() + READING_MS_MAX
+    size = rounds = 0
+    while left := _by_leader(cluster, (key for key, one in backlogs.items() if not one.is_read)):
+        before = size
+        for leader_id, some in left.items():
+            if size >= READING_BYTES_MAX or cluster.now_ms() >= deadline_ms:
+                return backlogs
+            limit = _PARTITION_BYTES[min(rounds, len(_PARTITION_BYTES) - 1)]
+            size += _fetch(cluster, leader_id, {key: backlogs[key] for key in some}, limit)
+        rounds += 1
+        if size == before:
+            break
+    return backlogs
+
+
+def _fetch(
+    cluster: Cluster, leader_id: int, backlogs: Mapping[TopicPartition, Backlog], limit: int
+) -> int:
+    offsets = {key: backlog.next_offset for key, backlog in backlogs.items()}
+    request = fetch_request(offsets, partition_bytes=limit, max_bytes=_FETCH_BYTES, max_wait_ms=500)
+    with contextlib.suppress(ConnectionLostError):
+        response = cluster.connection(leader_id).request(
+            ApiKey.FETCH, request, FetchResponse, LEADER_MS_MAX
+        )
+        return sum(
+            backlogs[key].add(data) for key, data in fetched_partitions(response) if key in backlogs
+        )
+    for backlog in backlogs.values():
+        backlog.has_failed = True
+    return 0

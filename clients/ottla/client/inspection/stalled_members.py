@@ -1,0 +1,140 @@
+"""Finds the members of groups that hold partitions with lag, and do not fetch them.
+
+Such a member sends heartbeats, so its group looks stable. A partition counts as *stalled* if it has
+lag, and if within SILENT_MS no broker has served a fetch of it to the member, and the group has not
+committed it. These cases are no alarm:
+
+- A member that fetches nothing but still commits is working through the records in its buffer.
+- The time counts from the group's last change of assignments, if its coordinator knows that.
+- Kafka Streams pauses partitions while it restores state. Share groups assign none exclusively.
+- If a broker does not respond, has just started, or is no Ottla 0.5 broker, nothing is known.
+
+A stall stays hidden while another client with the same id on the same host fetches the partition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from ottla.client.configs import ResourceKind
+from ottla.core.errors import OttlaError
+from ottla.core.health.lag import age_text
+from ottla.core.health.problems import named
+from ottla.core.health.silence import Reading, Silence
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.describe_configs_request import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+)
+from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
+
+if TYPE_CHECKING:
+    from ottla.client.connections.cluster import Cluster
+    from ottla.client.connections.leaders import TopicPartition
+    from ottla.client.inspection.group_progress import Progress
+    from ottla.client.model import GroupDescription, GroupMember
+
+SILENT_MS: Final = 120_000
+SECOND_LOOK_MS: Final = 3_000
+_NAMES_PER_REQUEST: Final = 500
+REMEDY: Final = "read its log, and restart it unless it has paused them on purpose"
+
+
+@dataclass(frozen=True, slots=True)
+class StalledMember:
+    """A member, its stalled partitions, and how long it has fetched none of them at least."""
+
+    group: GroupDescription
+    member: GroupMember
+    partitions: tuple[TopicPartition, ...]
+    silent_ms: int
+
+    def __str__(self) -> str:
+        member = self.member
+        partitions = named("partition", [f"{topic}-{index}" for topic, index in self.partitions])
+        return (
+            f"member {member.member_id!r} of group {self.group.group_id!r} (client "
+            f"{member.client_id!r} at {_host(member)}) holds {partitions} with lag, and has not "
+            f"fetched them for {age_text(self.silent_ms)}"
+        )
+
+
+def stalled_members(
+    cluster: Cluster, groups: Iterable[tuple[GroupDescription, Sequence[Progress]]]
+) -> list[StalledMember]:
+    """The stalled members of groups, given with their lags. It pauses once if it finds any."""
+    suspects = []
+    for group, rows in groups:
+        lagging = {row.key for row in rows if row.lag}
+        if found := _look(cluster, group, lagging):
+            suspects.append((group, {key for one in found for key in one.partitions}))
+    if suspects:
+        cluster.pause(SECOND_LOOK_MS)
+    return [one for group, keys in suspects for one in _look(cluster, group, keys)]
+
+
+def _look(
+    cluster: Cluster, group: GroupDescription, lagging: set[TopicPartition]
+) -> list[StalledMember]:
+    if group.state != "Stable" or group.type in ("share", "streams") or group.protocol == "stream":
+        return []
+    members = [one for one in group.members if not lagging.isdisjoint(one.partitions)]
+    at_coordinator = _ask(cluster, group.coordinator_id, group, members)
+    if at_coordinator is None:
+        return []
+    committed = {
+        (reading.topic, reading.partition)
+        for reading, silence in at_coordinator.items()
+        if silence.commit_ms is not None and silence.commit_ms < SILENT_MS
+    }
+    uncommitted = lagging - committed
+    members = [one for one in members if not uncommitted.isdisjoint(one.partitions)]
+    reports = [at_coordinator]
+    for broker_id in cluster.brokers.keys() - {group.coordinator_id}:  # followers serve fetches too
+        if (report := _ask(cluster, broker_id, group, members)) is None:
+            return []
+        reports.append(report)
+    found = []
+    for member in members:
+        silent_ms = {
+            key: min(report[_reading(member, key)].unfetched_ms for report in reports)
+            for key in member.partitions
+        }
+        unfetched = {key for key, ms in silent_ms.items() if ms >= SILENT_MS}
+        has_full_buffer = unfetched == silent_ms.keys() and not committed.isdisjoint(unfetched)
+        if (stalled := tuple(sorted(unfetched & uncommitted))) and not has_full_buffer:
+            found.append(
+                StalledMember(group, member, stalled, min(map(silent_ms.__getitem__, stalled)))
+            )
+    return found
+
+
+def _ask(
+    cluster: Cluster, broker_id: int, group: GroupDescription, members: Iterable[GroupMember]
+) -> dict[Reading, Silence] | None:
+    """One broker's report on all partitions of the members. None unless it is complete."""
+    readings = [_reading(member, key) for member in members for key in member.partitions]
+    report = {}
+    for at in range(0, len(readings), _NAMES_PER_REQUEST):
+        names = [one.entry_name for one in readings[at : at + _NAMES_PER_REQUEST]]
+        resource = DescribeConfigsResource(ResourceKind.GROUP, group.group_id, names)
+        try:
+            response = cluster.connection(broker_id).request(
+                ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest([resource]), DescribeConfigsResponse
+            )
+        except OttlaError:
+            return None
+        for entry in (entry for result in response.results for entry in result.configs):
+            if entry.value and (reading := Reading.named(entry.name)):
+                report[reading] = Silence.decode(entry.value)
+    return report if report.keys() >= {*readings} else None
+
+
+def _reading(member: GroupMember, key: TopicPartition) -> Reading:
+    return Reading(member.client_id, _host(member), *key)
+
+
+def _host(member: GroupMember) -> str:
+    return member.client_host.removeprefix("/")

@@ -1,0 +1,69 @@
+"""Collects the input of `ottla.core.health.ok_to_stop` with requests that every release has."""
+
+from __future__ import annotations
+
+from ottla.client.admin import Admin
+from ottla.client.inspection.survey import MIN_ISR, hosts_other_topics, topic_settings
+from ottla.client.model import QuorumDescription
+from ottla.core.errors import OttlaError
+from ottla.core.health.ok_to_stop import Obstacle, PartitionState, VoterState, obstacles_to_stop
+from ottla.core.machines import machine_of_node
+
+_HIDDEN = Obstacle(
+    "the broker has topics that this user cannot check; use a user with Describe and "
+    "DescribeConfigs on all topics"
+)
+
+
+def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
+    """The present reasons against a stop of a node, with all brokers of its machine.
+
+    OttlaError if they cannot be determined.
+    """
+    voters = _voters(admin.describe_quorum())
+    brokers = admin.describe_cluster(include_fenced=True).brokers
+    nodes = {one.broker_id for one in brokers} | {one.node_id for one in voters}
+    if node_id not in nodes:
+        listed = ", ".join(map(str, sorted(nodes)))
+        raise OttlaError(f"the cluster has no node {node_id}; its nodes are {listed}")
+    live = {one.broker_id for one in brokers if not one.fenced}
+    machine = machine_of_node(node_id, {one.broker_id: one.host for one in brokers})
+    topics = admin.list_topics(internal=True)
+    hosted = [one for one in topics if any(machine & {*p.replicas} for p in one.partitions)]
+    settings = topic_settings(admin, [one.name for one in hosted], [MIN_ISR])
+    adding = {(one.topic, one.index): one.adding for one in admin.list_reassignments()}
+    partitions = [
+        PartitionState(
+            topic=topic.name,
+            index=one.index,
+            leader_id=one.leader_id,
+            replicas=one.replicas,
+            isr=one.isr,
+            min_insync_replicas=int(settings[topic.name][MIN_ISR]),
+            # A move may have begun between the two requests.
+            adding_replicas=tuple({*adding.get((topic.name, one.index), ())} & {*one.replicas}),
+        )
+        for topic in hosted
+        if topic.name in settings
+        for one in topic.partitions
+    ]
+    obstacles = []
+    for member in sorted(machine):
+        obstacles += obstacles_to_stop(
+            member, partitions=partitions, live_brokers=live, voters=voters, machine=machine
+        )
+        if member in live and (
+            len(settings) < len(hosted)
+            or hosts_other_topics(admin, member, {one.name for one in topics})
+        ):
+            obstacles.append(_HIDDEN)
+    return [*dict.fromkeys(obstacles)]
+
+
+def _voters(quorum: QuorumDescription) -> list[VoterState]:
+    """Times are compared with the leader's own, since this machine's clock may differ."""
+    now_ms = max((one.last_fetch_timestamp_ms or 0 for one in quorum.voters), default=0)
+    return [
+        VoterState(one.node_id, now_ms - (one.last_fetch_timestamp_ms or 0), one.lag)
+        for one in quorum.voters
+    ]

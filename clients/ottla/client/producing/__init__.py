@@ -1,0 +1,1 @@
+"""The parts of `Producer` and `TransactionalProducer`: batches and transactions."""

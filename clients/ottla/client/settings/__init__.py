@@ -1,0 +1,1 @@
+"""Reads the address of a cluster and the credentials from files, variables and options."""

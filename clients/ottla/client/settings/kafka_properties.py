@@ -1,0 +1,103 @@
+"""Reads the address, TLS and SASL from the properties file of a Java or librdkafka client.
+
+Other settings are ignored. No error quotes a value, since a lost line end can put a password there.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from ottla.client.settings.key_stores import parse_store, read_store
+from ottla.core.errors import ConfigError
+from ottla.core.mirror import SourceSecurity
+from ottla.core.text.properties import jaas_options, parse_properties
+from ottla.core.text.text_files import read_text_file
+
+_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+_MECHANISMS: Final = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
+_LITERAL: Final = re.compile(r"sasl\.(username|password)|ssl\.(ca|certificate|key)\.location")
+"""Only librdkafka has these settings, and its files have no escapes."""
+_PROVIDED: Final = re.compile(r"\$\{\w+:.*\}")
+
+
+def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
+    """The bootstrap address, which may be empty, and the security. The password may be empty."""
+    text = read_text_file(path, fallback="latin-1")
+    literal = parse_properties(text.replace("\\", "\\\\"))
+    given = parse_properties(text)
+    given |= {name: value for name, value in literal.items() if _LITERAL.fullmatch(name)}
+    bootstrap = given.get("bootstrap.servers") or given.get("metadata.broker.list", "")
+    try:
+        protocol, security = _protocol(given, bool(bootstrap)), SourceSecurity()
+        if protocol.endswith("SSL"):
+            security = _tls(given, Path(path).parent)
+        if protocol.startswith("SASL"):
+            security = _with_sasl(security, given)
+    except ConfigError as error:
+        raise ConfigError(f"{path}: {error}") from None
+    return bootstrap, security
+
+
+def _protocol(given: Mapping[str, str], has_address: bool) -> str:
+    """A guess could send a password without encryption."""
+    is_plain = has_address and not any(name.startswith(("sasl.", "ssl.")) for name in given)
+    protocol = given.get("security.protocol", "PLAINTEXT" if is_plain else "").upper()
+    if protocol not in _PROTOCOLS:
+        raise ConfigError(f"set security.protocol to one of {', '.join(_PROTOCOLS)}")
+    return protocol
+
+
+def _with_sasl(security: SourceSecurity, given: Mapping[str, str]) -> SourceSecurity:
+    mechanism = (given.get("sasl.mechanism") or given.get("sasl.mechanisms", "")).upper()
+    if mechanism not in _MECHANISMS:
+        raise ConfigError(
+            f"set sasl.mechanism to one of {', '.join(_MECHANISMS)}; a link cannot use Kerberos, "
+            "AWS IAM or a token endpoint"
+        )
+    options = jaas_options(entry)[1] if (entry := given.get("sasl.jaas.config")) else {}
+    user = options.get("username") or given.get("sasl.username", "")
+    secret = options.get("password") or given.get("sasl.password", "")
+    if options.get("tokenauth", "").lower() == "true":
+        raise ConfigError("a link cannot use a delegation token; give it a user")
+    if not user or _PROVIDED.fullmatch(user):
+        raise ConfigError(
+            "write the user's name into sasl.jaas.config or sasl.username; a backslash continues "
+            "a line only if no blank follows it"
+        )
+    if _PROVIDED.fullmatch(secret):  # a reference to a config provider
+        secret = ""
+    return replace(security, mechanism=mechanism, user=user, secret=secret)
+
+
+def _tls(given: Mapping[str, str], folder: Path) -> SourceSecurity:
+    def first(part: str, password: str, key_password: str | None, *names: str) -> str:
+        for name in filter(given.get, names):
+            if name.endswith(".location"):
+                path = os.path.expanduser(given[name])
+                path = path if os.path.exists(path) else str(folder / path)
+                store = read_store(path, password, key_password)
+            else:
+                store = parse_store(given[name].encode(), name, password, key_password)
+            if found := store.key if part == "key" else store.certificates:
+                return found
+            raise ConfigError(f"{name} contains no {part}; expected PEM, PKCS #12 or JKS")
+        return ""
+
+    password = given.get("ssl.keystore.password", "")
+    own = (password, given.get("ssl.key.password") or password, "ssl.keystore.location")
+    trusted = (given.get("ssl.truststore.password", ""), None, "ssl.truststore.location")
+    authorities = ("ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem")
+    chains = ("ssl.keystore.certificate.chain", "ssl.certificate.location", "ssl.certificate.pem")
+    algorithm = given.get("ssl.endpoint.identification.algorithm", "https")
+    return SourceSecurity(
+        tls=True,
+        tls_ca=first("certificate", *trusted, *authorities),
+        tls_cert=first("certificate", *own, *chains),
+        tls_key=first("key", *own, "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"),
+        checks_hostname=algorithm.lower() not in ("", "none"),
+    )

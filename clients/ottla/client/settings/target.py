@@ -1,0 +1,219 @@
+"""Which cluster a command or an `ottla.app.App` connects to, and as which user.
+
+The first of these that is present chooses the cluster:
+
+1. `--cluster`, `--bootstrap`
+2. `OTTLA_CLUSTER`, `OTTLA_BOOTSTRAP`
+3. the cluster of `ottla up` in this folder
+4. 127.0.0.1:9092
+
+All other settings come from options, else from variables, else from the client.toml of the folder's
+cluster. A named cluster has its settings in a file, and only options change them: variables can
+belong to another cluster. The client.toml applies also if an address of its cluster was chosen.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import socket
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ottla.core.errors import ConfigError
+from ottla.core.system.operating_system import IS_POSIX, is_locked, process_started
+
+if TYPE_CHECKING:
+    from ottla.client.security import Security
+    from ottla.client.settings.cluster_settings import ClusterSettings
+
+DEFAULT_FOLDER = ".ottla"
+STATE_FILE = "cluster.json"
+DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
+
+typed: ClusterSettings = {}
+"""The connection options of the command line. One process runs one command."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A cluster, and the client's identity there."""
+
+    bootstrap: str
+    security: Security | None = None
+    is_local: bool = False
+    """Whether it was chosen as the cluster of the folder."""
+
+
+def find_target(
+    bootstrap: str | None = None, data: Path | None = None, *, check_address: bool = True
+) -> Target:
+    """The target of a command with this `--bootstrap`. `data` is the folder that the command line
+    names, which comes before a cluster that variables name. With `check_address`, an
+    `address_conflict` of the folder's cluster raises ConfigError."""
+    from ottla.client.settings.cluster_settings import from_variables, security_of
+
+    options = typed.copy()
+    if bootstrap is not None:
+        options["bootstrap"] = bootstrap
+    variables = from_variables(os.environ)
+    if data is not None:
+        variables.pop("cluster", None)
+        variables.pop("bootstrap", None)
+    folder = data or data_folder()
+    settings, is_local = choose(options, variables, local_settings(folder), named_cluster)
+    if is_local and check_address and (conflict := address_conflict(folder)):
+        raise ConfigError(conflict)
+    security = security_of(settings, _ask_password, warn_once)
+    return Target(settings.get("bootstrap", DEFAULT_BOOTSTRAP), security, is_local)
+
+
+def choose(
+    options: ClusterSettings,
+    variables: ClusterSettings,
+    local: ClusterSettings,
+    named: Callable[[str], ClusterSettings],
+) -> tuple[ClusterSettings, bool]:
+    """The settings in effect, and whether they are those of the local cluster."""
+    from ottla.client.settings.cluster_settings import merged
+
+    name = options.get("cluster")
+    if name is None and "bootstrap" not in options:
+        name = variables.get("cluster")
+    if name is not None:
+        return merged(options, named(name)), False
+    settings = merged(options, variables)
+    if "bootstrap" not in settings:
+        return merged(settings, local), True
+    if _addresses(settings) <= _addresses(local):
+        settings = merged(settings, local)
+    return settings, False
+
+
+def data_folder() -> Path:
+    """The folder in which `ottla up` keeps its cluster."""
+    return Path(os.environ.get("OTTLA_DATA") or DEFAULT_FOLDER)
+
+
+def local_settings(folder: Path) -> ClusterSettings:
+    """The settings of the cluster in a folder. Empty if there is none."""
+    from ottla.client.settings.cluster_settings import CLIENT_FILE, read_client_file
+
+    settings = read_client_file(folder / CLIENT_FILE)
+    try:
+        state = json.loads((folder / STATE_FILE).read_text(encoding="utf-8"))
+        bootstrap = state["bootstrap"]
+    except (OSError, ValueError, KeyError, TypeError, RecursionError):
+        return settings
+    if isinstance(bootstrap, str) and bootstrap:
+        settings["bootstrap"] = bootstrap  # 'ottla up --port' can change it
+    return settings
+
+
+def address_conflict(folder: Path) -> str | None:
+    """A message if the folder's cluster is stopped while another program listens at its address.
+
+    Local clusters have the same ports by default, and a copied folder has the same cluster id too.
+    Only the processes show whether a client would reach this folder's cluster.
+    """
+    if not IS_POSIX:
+        return None
+    try:
+        state = json.loads((folder / STATE_FILE).read_text(encoding="utf-8"))
+        inode = folder.stat().st_ino
+        is_alive = any(process_started(pid) == started for _, pid, started in state["processes"])
+        if is_alive and state.get("folder", inode) == inode:
+            return None
+        address = next(filter(_accepts_connections, state["bootstrap"].split(",")), None)
+    except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        return None
+    # A node that was started by hand, or in a container, is known only by its locks.
+    if address is None or any(map(is_locked, folder.glob("node-*/*/*lock"))):
+        return None
+    return (
+        f"the cluster in {folder} is stopped, and another program listens at its address; to use "
+        f"that one, set OTTLA_BOOTSTRAP={address}. Otherwise stop it, and run 'ottla up'"
+    )
+
+
+def _accepts_connections(address: str) -> bool:
+    host, _, port = address.rpartition(":")
+    with contextlib.suppress(OSError), socket.create_connection((host, int(port)), timeout=1):
+        return True
+    return False
+
+
+def clusters_file() -> Path:
+    """The file of named clusters."""
+    if chosen := os.environ.get("OTTLA_CLUSTERS_FILE"):
+        return Path(chosen)
+    folder = os.environ.get("XDG_CONFIG_HOME")
+    return (Path(folder) if folder else Path.home() / ".config") / "ottla" / "clusters.toml"
+
+
+def named_cluster(name: str) -> ClusterSettings:
+    """The settings of a cluster in the file of named clusters. ConfigError: it is not there.
+
+    A name with a slash can also be a folder with a client.toml, as `ottla deploy` writes it.
+    """
+    from ottla.client.settings.cluster_settings import CLIENT_FILE, read_clusters_file
+
+    path = clusters_file()
+    if "/" in name and not (path.exists() and name in read_clusters_file(path)):
+        settings = local_settings(Path(name))
+        if "bootstrap" not in settings:
+            raise ConfigError(
+                f"there is no cluster '{name}': expected a folder whose {CLIENT_FILE} has a "
+                f"bootstrap address, or a name in {path}"
+            )
+        return settings
+    if not path.exists():
+        raise ConfigError(f"there is no cluster '{name}', since there is no file {path}")
+    clusters = read_clusters_file(path)
+    if name not in clusters:
+        known = ", ".join(sorted(clusters)) or "no cluster"
+        raise ConfigError(f"there is no cluster '{name}' in {path}, which has {known}")
+    if "bootstrap" not in clusters[name]:
+        raise ConfigError(f"{path} [{name}] has no bootstrap address")
+    return clusters[name]
+
+
+def cluster_names(incomplete: str) -> list[str]:
+    """The named clusters that begin with `incomplete`, for completion."""
+    from ottla.client.settings.cluster_settings import read_clusters_file
+
+    try:
+        return [name for name in read_clusters_file(clusters_file()) if name.startswith(incomplete)]
+    except ConfigError:
+        return []
+
+
+def _addresses(settings: ClusterSettings) -> set[str]:
+    text = settings.get("bootstrap", "").replace("localhost", "127.0.0.1")
+    return {address.strip() for address in text.split(",")} - {""}
+
+
+@cache
+def _ask_password(user: str) -> str:
+    """Ask for a password once, however many clients a command has."""
+    if not sys.stderr.isatty():
+        raise ConfigError(
+            f"the user '{user}' has no password; name a file that contains it with --password-file "
+            "or OTTLA_PASSWORD_FILE"
+        )
+    from getpass import getpass
+
+    return getpass(f"Password of {user}: ")
+
+
+@cache
+def warn_once(message: str) -> None:
+    """Print a warning once, however often a file is read."""
+    with contextlib.suppress(OSError):
+        sys.stderr.write(f"warning: {message}\n")
+        sys.stderr.flush()

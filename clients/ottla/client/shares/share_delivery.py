@@ -1,0 +1,109 @@
+"""The records of one ShareFetch response, from their delivery to their acknowledgement."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import TopicPartition, partition_subject
+from ottla.client.errors import ClientError, protocol_error, sentence
+from ottla.client.shares.share_records import Acknowledgement, AcknowledgeType, ShareRecord
+from ottla.client.shares.share_session import PartitionId, ShareSession
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+
+_REFUSALS = frozenset(
+    {
+        ErrorCode.GROUP_AUTHORIZATION_FAILED,
+        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+        ErrorCode.INVALID_REQUEST,
+    }
+)
+"""Errors that the next acknowledgement would receive too. All others concern only this delivery."""
+
+
+class Delivery:
+    """Only the session that acquired a record can acknowledge it, so nothing here is retried."""
+
+    def __init__(self, cluster: Cluster, session: ShareSession) -> None:
+        self.undecided: dict[tuple[str, int, int], ShareRecord] = {}
+        """By (topic, partition, offset), in the order of their delivery."""
+        self._cluster = cluster
+        self._session = session
+        self._ids: dict[TopicPartition, PartitionId] = {}
+        self._unsent: dict[TopicPartition, list[Acknowledgement]] = defaultdict(list)
+        self._decided: list[ShareRecord] = []
+
+    def add(
+        self,
+        partition: TopicPartition,
+        partition_id: PartitionId,
+        records: Sequence[ShareRecord],
+        gaps: Sequence[Acknowledgement],
+    ) -> None:
+        self._ids[partition] = partition_id
+        self.undecided.update(((*partition, record.offset), record) for record in records)
+        if gaps:
+            self._unsent[partition] += gaps
+
+    def decide(self, record: ShareRecord, kind: AcknowledgeType) -> None:
+        """Note an acknowledgement for the next `commit`."""
+        if self.undecided.pop((record.topic, record.partition, record.offset), None) is None:
+            raise not_delivered(record)
+        self._decided.append(record)
+        self._unsent[record.topic, record.partition].append(
+            Acknowledgement(record.offset, record.offset, kind)
+        )
+
+    def commit(self) -> list[ShareRecord]:
+        """Send the noted acknowledgements. Return the records of those that are not confirmed."""
+        unsent, self._unsent = self._unsent, defaultdict(list)
+        decided, self._decided = self._decided, []
+        failed = self._send(unsent)
+        return [record for record in decided if (record.topic, record.partition) in failed]
+
+    def renew(self) -> bool:
+        """Restart the locks of the undecided records. Return whether the leader confirmed all."""
+        renewals: dict[TopicPartition, list[Acknowledgement]] = defaultdict(list)
+        for topic, index, offset in self.undecided:
+            renewals[topic, index].append(Acknowledgement(offset, offset, AcknowledgeType.RENEW))
+        return not self._send(renewals)
+
+    def _send(
+        self, reports: Mapping[TopicPartition, Sequence[Acknowledgement]]
+    ) -> set[TopicPartition]:
+        """Return the partitions that the leader has not confirmed."""
+        failed = set(reports)
+        if not reports:
+            return failed
+        try:
+            results = self._session.acknowledge({self._ids[p]: some for p, some in reports.items()})
+        except OttlaError as error:
+            self._report(error)
+            return failed
+        for partition in reports:
+            result = results.get(self._ids[partition])
+            if result is not None and result.error_code:
+                subject = partition_subject(*partition)
+                self._report(protocol_error(result.error_code, subject, result.error_message))
+            elif result is not None:
+                failed.remove(partition)
+        return failed
+
+    def _report(self, error: OttlaError) -> None:
+        if isinstance(error, ProtocolError):
+            if error.code in _REFUSALS:
+                raise error
+        elif not self._cluster.may_retry(error):
+            raise error
+        self._cluster.stale = True
+        self._cluster.options.on_retry(
+            f"acknowledging records: {sentence(error)}; they may be delivered again"
+        )
+
+
+def not_delivered(record: ShareRecord) -> ClientError:
+    return ClientError(
+        f"offset {record.offset} of {partition_subject(record.topic, record.partition)} is already "
+        "acknowledged, or the last poll() did not return it"
+    )

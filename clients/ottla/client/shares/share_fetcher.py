@@ -1,0 +1,150 @@
+"""Acquires records for a share consumer, from one leader after the other.
+
+A fetch locks records and uses up one of their deliveries. The fetcher therefore never reads ahead,
+and never has two fetches in flight, which together could acquire more than the caller wants. It
+lets a leader wait for records only after every leader had none.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ottla.client.connections.cluster import Cluster
+from ottla.client.connections.leaders import TopicPartition, partition_subject
+from ottla.client.errors import DeadlineError, protocol_error, sentence
+from ottla.client.options import BACKOFF_MS_MAX, BACKOFF_MS_MIN
+from ottla.client.shares.share_delivery import Delivery
+from ottla.client.shares.share_membership import ShareMembership
+from ottla.client.shares.share_records import AcknowledgeType, acquired_records
+from ottla.client.shares.share_session import PartitionId, ShareSession
+from ottla.core.errors import DecodeError, ErrorCode, OttlaError
+from ottla.protocol.parts import RecordsSource
+
+ROUND_MS_MAX: Final = 300
+"""How long all leaders together wait in one round. A new record is noticed at most this late."""
+
+
+class ShareFetcher:
+    """The sessions of one member."""
+
+    def __init__(self, cluster: Cluster, group_id: str, membership: ShareMembership) -> None:
+        self._cluster = cluster
+        self._group_id = group_id
+        self._membership = membership
+        self._sessions: dict[int, ShareSession] = {}
+        self._last_leader_id = -1
+        self._is_idle = False
+        self._error: OttlaError | None = None
+        """The last retriable error of the current round."""
+        self._failing_since_ms: int | None = None
+
+    def acquire(self, max_records: int, wait_ms: int) -> Delivery | None:
+        """Ask each leader once, until one has records. Wait at most `wait_ms` for new records.
+
+        ProtocolError: an error that is not retriable. DeadlineError: for the client's whole
+        deadline, every round had an error and no record. DecodeError: records are damaged.
+        """
+        self._error = None
+        leaders = self._by_leader()
+        for leader_id in self._sessions.keys() - leaders.keys():
+            self._sessions.pop(leader_id).close()
+        round_ms = min(wait_ms, ROUND_MS_MAX)
+        each_ms = -(-round_ms // len(leaders)) if self._is_idle and leaders else 0
+        for leader_id in sorted(leaders, key=lambda one: (one <= self._last_leader_id, one)):
+            self._last_leader_id = leader_id
+            try:
+                delivery = self._fetch(leader_id, leaders[leader_id], max_records, each_ms)
+            except OttlaError as error:
+                self._failed(error)
+                continue
+            if delivery.undecided:
+                self._is_idle, self._failing_since_ms = False, None
+                return delivery
+            delivery.commit()  # the gaps, if there are any
+        self._is_idle = True
+        self._back_off(wait_ms)
+        if not leaders and self._failing_since_ms is None:
+            self._cluster.pause(round_ms)
+        return None
+
+    def close(self) -> None:
+        while self._sessions:
+            self._sessions.popitem()[1].close()
+
+    def _by_leader(self) -> dict[int, dict[PartitionId, TopicPartition]]:
+        """The assigned partitions that have a leader."""
+        if self._cluster.stale:
+            try:
+                self._cluster.refresh(self._membership.topics)
+            except OttlaError as error:
+                self._failed(error)
+        names = {topic.topic_id: name for name, topic in self._cluster.topics.items()}
+        leaders: dict[int, dict[PartitionId, TopicPartition]] = {}
+        for topic_id, index in self._membership.assignment:
+            name = names.get(topic_id)
+            known = None if name is None else self._cluster.leader(name, index)
+            if name is None or known is None:
+                code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                self._failed(protocol_error(code, "an assigned partition"))
+            elif known.leader_id is None:
+                code = ErrorCode.LEADER_NOT_AVAILABLE
+                self._failed(protocol_error(code, partition_subject(name, index)))
+            else:
+                leaders.setdefault(known.leader_id, {})[topic_id, index] = (name, index)
+        return leaders
+
+    def _fetch(
+        self,
+        leader_id: int,
+        partitions: dict[PartitionId, TopicPartition],
+        max_records: int,
+        wait_ms: int,
+    ) -> Delivery:
+        if leader_id not in self._sessions:
+            self._sessions[leader_id] = ShareSession(
+                self._cluster, leader_id, self._group_id, self._membership.member_id
+            )
+        session = self._sessions[leader_id]
+        delivery = Delivery(self._cluster, session)
+        for partition_id, data in session.fetch(partitions, max_records, wait_ms).items():
+            partition = partitions.get(partition_id)
+            if partition is None:
+                continue
+            subject = partition_subject(*partition)
+            if data.error_code:
+                self._failed(protocol_error(data.error_code, subject, data.error_message))
+            elif data.acquired_records:
+                if isinstance(data.records, RecordsSource) or not data.records:
+                    raise DecodeError(f"a response acquires records of {subject}, but has none")
+                found = acquired_records(partition, memoryview(data.records), data.acquired_records)
+                delivery.add(partition, partition_id, *found)
+        # A broker that serves only version 1 of ShareFetch acquires whole batches.
+        if surplus := [*delivery.undecided.values()][max_records:]:
+            for record in surplus:
+                delivery.decide(record, AcknowledgeType.RELEASE)
+            delivery.commit()
+        return delivery
+
+    def _failed(self, error: OttlaError) -> None:
+        if not self._cluster.may_retry(error):
+            raise error
+        self._cluster.stale = True
+        self._error = error
+        self._cluster.options.on_retry(f"acquiring records: {sentence(error)}; trying again")
+
+    def _back_off(self, wait_ms: int) -> None:
+        """If the round had an error, pause for as long as the errors have lasted, within bounds."""
+        if self._error is None:
+            self._failing_since_ms = None
+            return
+        now_ms, timeout_ms = self._cluster.now_ms(), self._cluster.options.timeout_ms
+        if self._failing_since_ms is None:
+            self._failing_since_ms = now_ms
+        failing_ms = now_ms - self._failing_since_ms
+        if failing_ms > timeout_ms:
+            self._failing_since_ms = None
+            raise DeadlineError(
+                f"acquiring records did not succeed within {timeout_ms / 1000:g} s: "
+                f"{sentence(self._error)}"
+            ) from self._error
+        self._cluster.pause(min(max(failing_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX, wait_ms))

@@ -1,0 +1,104 @@
+"""The records that a ShareFetch response has acquired, and their acknowledgements. Pure.
+
+A response contains whole batches, and separately the ranges of offsets that the member has
+acquired. Other records of these batches belong to other members. An acquired offset may have no
+record, because compaction removed it or a transaction's marker has it. The member acknowledges such
+an offset as a gap, or the broker would deliver it again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import NamedTuple
+
+from ottla.client.connections.leaders import TopicPartition, partition_subject
+from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.core.errors import DecodeError
+from ottla.protocol.messages.share_fetch_response import AcquiredRecords
+from ottla.record.batch import (
+    Record,
+    crc_matches,
+    iter_records,
+    whole_batches,
+)
+
+
+@dataclass(slots=True)
+class ShareRecord(ConsumerRecord):
+    """A record that is locked for this member. `delivery_count` is 1 at its first delivery."""
+
+    delivery_count: int
+
+
+class AcknowledgeType(IntEnum):
+    """What a member reports about an offset, with Kafka's numbers."""
+
+    GAP = 0
+    ACCEPT = 1
+    RELEASE = 2
+    REJECT = 3
+    RENEW = 4
+
+
+class Acknowledgement(NamedTuple):
+    """One report for a range of offsets. Both ends are inclusive."""
+
+    first_offset: int
+    last_offset: int
+    type: AcknowledgeType
+
+
+def acquired_records(
+    partition: TopicPartition, data: memoryview, acquired: Sequence[AcquiredRecords]
+) -> tuple[list[ShareRecord], list[Acknowledgement]]:
+    """The acquired records in `data`, and the gaps between them. DecodeError: `data` is damaged."""
+    records: list[ShareRecord] = []
+    gaps: list[Acknowledgement] = []
+    rest = _records_in(partition, data)
+    record = next(rest, None)
+    for span in sorted(acquired, key=lambda span: span.first_offset):
+        expected = span.first_offset
+        while record is not None and record.offset <= span.last_offset:
+            if record.offset > expected:
+                gaps.append(Acknowledgement(expected, record.offset - 1, AcknowledgeType.GAP))
+            if record.offset >= expected:
+                expected = record.offset + 1
+                records.append(
+                    ShareRecord(
+                        *partition,
+                        record.offset,
+                        record.timestamp,
+                        record.key,
+                        record.value,
+                        record.headers,
+                        span.delivery_count,
+                    )
+                )
+            record = next(rest, None)
+        if expected <= span.last_offset:
+            gaps.append(Acknowledgement(expected, span.last_offset, AcknowledgeType.GAP))
+    return records, gaps
+
+
+def merged(acknowledgements: Iterable[Acknowledgement]) -> list[Acknowledgement]:
+    """Sort by offset, as brokers require, and join neighbours of the same type."""
+    found: list[Acknowledgement] = []
+    for one in sorted(acknowledgements):
+        if found and found[-1].type is one.type and found[-1].last_offset + 1 == one.first_offset:
+            found[-1] = found[-1]._replace(last_offset=one.last_offset)
+        else:
+            found.append(one)
+    return found
+
+
+def _records_in(partition: TopicPartition, data: memoryview) -> Iterator[Record]:
+    for at, header in whole_batches(data):  # brokers acquire nothing in a batch that they cut off
+        if not crc_matches(data, at, header):
+            raise DecodeError(
+                f"the records at offset {header.base_offset} of {partition_subject(*partition)} "
+                "are damaged: their checksum does not match"
+            )
+        if not header.is_control:
+            yield from iter_records(data, at, header)
